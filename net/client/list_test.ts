@@ -1,4 +1,4 @@
-/** Tests `list` from the client's side. The stories and the histories of the simulator test it under faults. */
+/** Tests `list` from the client's side. The simulated scenarios and histories test it under faults. */
 
 import { Listings } from "../../actors/replica_store/listings.ts";
 import { decodeCursor, encodeCursor } from "../../actors/calls/list_cursor.ts";

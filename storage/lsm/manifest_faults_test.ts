@@ -1,12 +1,12 @@
 /**
- * Random stories that once failed in `deno task campaign stories`, shrunk to the steps that matter. Each runs in a
+ * Random histories that once failed in `deno task campaign histories`, shrunk to the steps that matter. Each runs in a
  * simulated world with the seed with which it failed.
  *
  * @module
  */
 
 import { ENGINES } from "../testing/engines.ts";
-import type { StoryOperation } from "../testing/operation.ts";
+import type { HistoryOperation } from "../testing/operation.ts";
 import { play } from "../testing/histories.ts";
 import { simulatedWorld } from "../testing/worlds.ts";
 
@@ -42,6 +42,6 @@ Deno.test("lsm: a manifest edit discarded after a failed sync stays gone after a
   ]));
 
 /** Write records of these sizes to keys of partition 0. A size of null removes the key. */
-function write(...changes: readonly [k: number, size: number | null][]): StoryOperation {
+function write(...changes: readonly [k: number, size: number | null][]): HistoryOperation {
   return { kind: "write", changes: changes.map(([k, size]) => ({ p: 0, k, size })) };
 }

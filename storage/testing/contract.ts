@@ -19,7 +19,7 @@ import {
 import { type Engine, EngineError, type Entry, HEAD_BYTES, type ScanPage } from "../engine/engine.ts";
 import { removeAll } from "./directory.ts";
 import { calmOperation, keyOf, recordOf } from "./operation.ts";
-import { stories } from "./histories.ts";
+import { histories } from "./histories.ts";
 import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, EngineWorld } from "./subject.ts";
 import { withMethod } from "./with_method.ts";
@@ -46,7 +46,7 @@ export async function scanAll(engine: Engine, partition: number, limit = 3): Pro
 }
 
 async function matchesModel(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {
-  await fc.assert(stories(subject, newWorld, calmOperation), { numRuns: 25 });
+  await fc.assert(histories(subject, newWorld, calmOperation), { numRuns: 25 });
 }
 
 async function pagesOfAScan(subject: EngineSubject, newWorld: (seed: number) => EngineWorld): Promise<void> {

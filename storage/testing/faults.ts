@@ -14,19 +14,19 @@ import { scanAll } from "./contract.ts";
 import {
   anyOperation,
   calmOperation,
+  type HistoryOperation,
   keyOf,
   mortalOperation,
   recordOf,
-  type StoryOperation,
 } from "./operation.ts";
-import { play, stories } from "./histories.ts";
+import { histories, play } from "./histories.ts";
 import { writePatiently } from "./patient_write.ts";
 import type { Check, EngineSubject, FaultyWorld, Missed } from "./subject.ts";
 import { copiesDurably } from "./upkeep.ts";
 
 /** A fixed workload: batches, removals, a dropped partition, pauses, and enough dead bytes for a compaction. */
-function workload(): StoryOperation[] {
-  const operations: StoryOperation[] = [];
+function workload(): HistoryOperation[] {
+  const operations: HistoryOperation[] = [];
   for (let i = 0; i < 30; i++) {
     const size = i % 5 === 4 ? null : 40 + 7 * (i % 13);
     operations.push({
@@ -112,11 +112,11 @@ async function crashesAnywhere(
   subject: EngineSubject,
   newWorld: (seed: number) => FaultyWorld,
 ): Promise<void> {
-  await fc.assert(stories(subject, newWorld, mortalOperation), { numRuns: 150 });
+  await fc.assert(histories(subject, newWorld, mortalOperation), { numRuns: 150 });
 }
 
 async function anythingAtAll(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
-  await fc.assert(stories(subject, newWorld, anyOperation), { numRuns: 300 });
+  await fc.assert(histories(subject, newWorld, anyOperation), { numRuns: 300 });
 }
 
 async function batchesAreAtomic(
@@ -230,7 +230,7 @@ async function fullDisk(subject: EngineSubject, newWorld: (seed: number) => Faul
 }
 
 /**
- * If no file descriptor is left, calls that have to open a file fail or wait. `Story` checks that the store works again
+ * If no file descriptor is left, calls that have to open a file fail or wait. `HistoryRunner` checks that the store works again
  * later, in the same process.
  */
 async function noDescriptor(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {

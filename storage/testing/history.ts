@@ -1,7 +1,7 @@
 /**
- * A story: a list of operations on a store and on its machine. A simple model (`store_model.ts`) runs beside the store.
+ * A history: a list of operations on a store and on its machine. A simple model (`store_model.ts`) runs beside the store.
  *
- * A story is nothing but a list, so that a failing story can be cut down to the few steps that matter. Four rules
+ * A history is nothing but a list, so that a failing history can be cut down to the few steps that matter. Four rules
  * hold, whatever happens in it. The store shows what its model shows. After every restart, acknowledged records
  * are there, and removed ones are not. A call fails only if the machine has given a reason. When the machine works
  * again, so does the store.
@@ -15,11 +15,11 @@ import { assert, assertEquals } from "../util/testing/assert.ts";
 import { type Change, type Engine, EngineError, type ScanPage } from "../engine/engine.ts";
 import { assertLike } from "./likeness.ts";
 import {
+  type HistoryOperation,
   keyOf,
   type MachineOperation,
   recordOf,
   type SmallChange,
-  type StoryOperation,
 } from "./operation.ts";
 import { ScanCursor } from "./scan_cursor.ts";
 import type { EngineSubject, EngineWorld, FaultyWorld } from "./subject.ts";
@@ -38,8 +38,8 @@ const FAULTLESS = {
 /** Only these faults may stop all writing until a new process opens the store. */
 const POISONS: ReadonlySet<string> = new Set(["writeErrorRate", "syncErrorRate"]);
 
-/** Runs one story. */
-export class StoryRunner {
+/** Runs one history. */
+export class HistoryRunner {
   readonly #subject: EngineSubject;
   readonly #world: EngineWorld;
   readonly #model = new StoreModel();
@@ -63,7 +63,7 @@ export class StoryRunner {
   }
 
   /** Run one operation. */
-  async play(operation: StoryOperation): Promise<void> {
+  async play(operation: HistoryOperation): Promise<void> {
     switch (operation.kind) {
       case "kill":
       case "power":
@@ -211,7 +211,7 @@ export class StoryRunner {
 
   // --- the store ----------------------------------------------------------------------------------------------
 
-  async #do(engine: Engine, operation: Exclude<StoryOperation, MachineOperation>): Promise<void> {
+  async #do(engine: Engine, operation: Exclude<HistoryOperation, MachineOperation>): Promise<void> {
     switch (operation.kind) {
       case "write":
         return this.#begin(this.#write(engine, operation.changes));

@@ -196,7 +196,7 @@ class NaiveEngine implements Engine {
     this.#check();
     const entries = this.#entries(options.partition);
     if (this.bug !== "mixes two states in one page of a scan") return this.#page(entries, options);
-    // Stands for a scan that continues after a prefetch. Stories await such scans (`prefetching.ts`).
+    // Stands for a scan that continues after a prefetch. Histories await such scans (`prefetching.ts`).
     return Promise.resolve().then(() => {
       const later = this.#entries(options.partition);
       return this.#page([...entries.slice(0, 2), ...later.slice(2)], options);

@@ -1,5 +1,5 @@
 /**
- * The operations of a story: what can be done to a store and to its machine.
+ * The operations of a history: what can be done to a store and to its machine.
  *
  * @module
  */
@@ -62,11 +62,11 @@ export type MachineOperation =
   /** Remove all faults of the disk, and let some time pass. */
   | { readonly kind: "heal" };
 
-/** An operation of a story. */
-export type StoryOperation = StoreOperation | MachineOperation;
+/** An operation of a history. */
+export type HistoryOperation = StoreOperation | MachineOperation;
 
 /** Maps each kind of operation to its weight. An operation with a higher weight is chosen more often. */
-type Weights = Readonly<Record<StoryOperation["kind"], number>>;
+type Weights = Readonly<Record<HistoryOperation["kind"], number>>;
 
 const partition = fc.constantFrom(0, 1, 16383);
 const size = fc.oneof(
@@ -82,7 +82,9 @@ function just<const T>(value: T): fc.Arbitrary<T> {
   return fc.constant(value);
 }
 
-const ARBITRARIES: { readonly [K in StoryOperation["kind"]]: fc.Arbitrary<StoryOperation & { kind: K }> } = {
+const ARBITRARIES: {
+  readonly [K in HistoryOperation["kind"]]: fc.Arbitrary<HistoryOperation & { kind: K }>;
+} = {
   write: fc.record({ kind: just("write"), changes }),
   drop: fc.record({ kind: just("drop"), p: partition }),
   scan: fc.record({
@@ -133,21 +135,21 @@ const CALM: Weights = {
   heal: 0,
 };
 
-function anyOf(weights: Weights): fc.Arbitrary<StoryOperation> {
-  const kinds = Object.entries(weights) as [StoryOperation["kind"], number][];
+function anyOf(weights: Weights): fc.Arbitrary<HistoryOperation> {
+  const kinds = Object.entries(weights) as [HistoryOperation["kind"], number][];
   return fc.oneof(
     ...kinds.filter(([, weight]) => weight > 0).map(([kind, weight]) => {
-      return { weight, arbitrary: ARBITRARIES[kind] as fc.Arbitrary<StoryOperation> };
+      return { weight, arbitrary: ARBITRARIES[kind] as fc.Arbitrary<HistoryOperation> };
     }),
   );
 }
 
 /** An operation on a machine that works. */
-export const calmOperation: fc.Arbitrary<StoryOperation> = anyOf(CALM);
+export const calmOperation: fc.Arbitrary<HistoryOperation> = anyOf(CALM);
 /** Like {@link calmOperation}, but the process may also end, and the power may fail. */
-export const mortalOperation: fc.Arbitrary<StoryOperation> = anyOf({ ...CALM, kill: 2, power: 3 });
+export const mortalOperation: fc.Arbitrary<HistoryOperation> = anyOf({ ...CALM, kill: 2, power: 3 });
 /** Any operation, including all faults of the disk. */
-export const anyOperation: fc.Arbitrary<StoryOperation> = anyOf({
+export const anyOperation: fc.Arbitrary<HistoryOperation> = anyOf({
   ...CALM,
   kill: 2,
   power: 3,

@@ -49,7 +49,7 @@ export function delayedScan(engine: Engine, wait: () => Promise<unknown>): Engin
   };
 }
 
-/** A subject for stories, whose `get` and `scan` prefetch first. Both return promises, which a story awaits. */
+/** A subject for histories, whose `get` and `scan` prefetch first. Both return promises, which a history awaits. */
 export function prefetching(subject: EngineSubject): EngineSubject {
   const open = async (place: EngineLocation) =>
     new Proxy(await subject.open(alwaysSlow(place)), {

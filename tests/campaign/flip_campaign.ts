@@ -4,11 +4,11 @@
  */
 
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
-import type { Exhibit } from "./flip_target.ts";
-import { exhibit } from "./flip_targets.ts";
+import type { FlipTarget } from "./flip_target.ts";
+import { target } from "./flip_targets.ts";
 import { judgeFlip, type Notice } from "./flip_verdict.ts";
 
-/** The results of some flips in one exhibit. */
+/** The results of some flips in one target. */
 export interface FlipTotals {
   /** Number of flips. */
   flips: number;
@@ -38,47 +38,47 @@ export function addFlips(sum: FlipTotals, { flips, notices, unnoticed, wrong }: 
   sum.wrong.push(...wrong.slice(0, Math.max(0, KEPT - sum.wrong.length)));
 }
 
-/** An exhibit in which bits are flipped. It is created only once. */
+/** A target in which bits are flipped. It is created only once. */
 export class Bench {
-  /** The exhibit. */
-  readonly exhibit: Exhibit;
+  /** The target. */
+  readonly target: FlipTarget;
   readonly #healthyId: string | null;
 
-  private constructor(exhibit: Exhibit, healthyId: string | null) {
-    this.exhibit = exhibit;
+  private constructor(target: FlipTarget, healthyId: string | null) {
+    this.target = target;
     this.#healthyId = healthyId;
   }
 
-  /** Create an exhibit, and check that its store is in order before the first flip. */
+  /** Create a target, and check that its store is in order before the first flip. */
   static async prepare(name: string): Promise<Bench> {
-    return await Bench.of(await exhibit(name));
+    return await Bench.of(await target(name));
   }
 
-  /** As {@link Bench.prepare}, for an exhibit that exists already. */
-  static async of(exhibit: Exhibit): Promise<Bench> {
-    const seen = await exhibit.inspect(exhibit.files, exhibit.truth);
+  /** As {@link Bench.prepare}, for a target that exists already. */
+  static async of(target: FlipTarget): Promise<Bench> {
+    const seen = await target.inspect(target.files, target.truth);
     const isWell = seen.refusal === null &&
       seen.damageAtOpen.length + seen.damage.length + seen.warnings === 0;
-    if (!isWell) throw new Error(`${exhibit.name} is not well to begin with: ${Deno.inspect(seen)}`);
-    for (const [name, written] of exhibit.truth.written) {
+    if (!isWell) throw new Error(`${target.name} is not well to begin with: ${Deno.inspect(seen)}`);
+    for (const [name, written] of target.truth.written) {
       const [shown, expected] = [seen.values.get(name), written.at(-1)!];
       if (Deno.inspect(shown) !== Deno.inspect(expected)) {
-        throw new Error(`${exhibit.name} shows a wrong ${name}`);
+        throw new Error(`${target.name} shows a wrong ${name}`);
       }
     }
-    return new Bench(exhibit, seen.id);
+    return new Bench(target, seen.id);
   }
 
   /** Number of bits in the file. */
   get bits(): number {
-    return 8 * this.exhibit.files.get(this.exhibit.path)!.length;
+    return 8 * this.target.files.get(this.target.path)!.length;
   }
 
   /** Flip some bits, one after the other. */
   async flip(bits: Iterable<number>): Promise<FlipTotals> {
     const totals = noFlips();
     for (const bit of bits) {
-      const { notice, wrong } = await judgeFlip(this.exhibit, this.#healthyId, bit);
+      const { notice, wrong } = await judgeFlip(this.target, this.#healthyId, bit);
       const isNew = notice === "unnoticed" && !totals.unnoticed.includes(bit >> 3);
       addFlips(totals, {
         flips: 1,
@@ -92,7 +92,7 @@ export class Bench {
 
   /** Draw some bits. The seed decides which. Half of them are near the beginning or the end of the file. */
   sample(count: number, seed: number): number[] {
-    const random = new SimulatedRandom(`flip/${this.exhibit.name}/${seed}`);
+    const random = new SimulatedRandom(`flip/${this.target.name}/${seed}`);
     const edge = Math.min(this.bits, 8 * 128);
     return Array.from({ length: count }, (_, i) => {
       if (i % 4 === 0) return random.integer(edge);

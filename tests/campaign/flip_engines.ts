@@ -1,4 +1,4 @@
-/** The exhibits of the storage engines. */
+/** The targets of the storage engines. */
 
 import { equalBytes, toHex } from "../../storage/util/bytes.ts";
 import { writePatiently } from "../../storage/testing/patient_write.ts";
@@ -14,11 +14,11 @@ import {
 import { openLsmEngine } from "../../storage/lsm/engine.ts";
 import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import type { EngineLocation } from "../../storage/testing/subject.ts";
-import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
+import { type FlipTarget, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
-import { timeless } from "./frozen_environment.ts";
+import { frozenEnvironment } from "./frozen_environment.ts";
 
-/** How to create an exhibit. The sizes are chosen so that its file has about 64 KiB. */
+/** How to create a target. The sizes are chosen so that its file has about 64 KiB. */
 export interface Recipe {
   /** Opens the engine. */
   readonly open: (place: EngineLocation) => Promise<Engine>;
@@ -93,12 +93,12 @@ export const RECIPES: Readonly<Record<string, Recipe>> = {
   },
 };
 
-/** Create the exhibit of a recipe. It is the same every time. */
-export async function engineExhibit(name: string, recipe: Recipe): Promise<Exhibit> {
+/** Create the target of a recipe. It is the same every time. */
+export async function engineFlipTarget(name: string, recipe: Recipe): Promise<FlipTarget> {
   const disk = new MemoryDisk();
   const truth = new Truth();
   const random = new SimulatedRandom(name);
-  const place = timeless(disk, DIRECTORY);
+  const place = frozenEnvironment(disk, DIRECTORY);
   const engine = await recipe.open(place);
   for (let n = 1; n <= recipe.batches; n++) {
     const changes = Array.from({ length: 1 + random.integer(2) }, (): Change => {
@@ -133,7 +133,7 @@ async function inspectEngine(files: Files, truth: Truth, open: Recipe["open"]): 
   let warnings = 0;
   let engine: Engine;
   try {
-    engine = await open(timeless(new MemoryDisk(files), DIRECTORY, () => warnings++));
+    engine = await open(frozenEnvironment(new MemoryDisk(files), DIRECTORY, () => warnings++));
   } catch (error) {
     return refused(error, warnings);
   }

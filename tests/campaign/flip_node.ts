@@ -1,24 +1,24 @@
-/** The exhibit of the journal in which a node keeps its metadata. */
+/** The target of the journal in which a node keeps its metadata. */
 
 import { fromHex } from "../../storage/util/bytes.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
 import { openNodeJournal } from "../../actors/node/node_journal.ts";
-import { type Exhibit, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
+import { type FlipTarget, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
-import { timeless } from "./frozen_environment.ts";
+import { frozenEnvironment } from "./frozen_environment.ts";
 
 const DIRECTORY = "node";
 
 const ENTRIES = 40;
 
-/** Create the exhibit. It is the same every time. */
-export async function nodeExhibit(name: string): Promise<Exhibit> {
+/** Create the target. It is the same every time. */
+export async function nodeFlipTarget(name: string): Promise<FlipTarget> {
   const disk = new MemoryDisk();
   const truth = new Truth();
   const random = new SimulatedRandom(name);
-  const journal = await openNodeJournal(timeless(disk, DIRECTORY));
+  const journal = await openNodeJournal(frozenEnvironment(disk, DIRECTORY));
   truth.write([["identity", fromHex(journal.identity)!]]);
   for (let n = 0; n < 250; n++) {
     const entry = [`name-${random.integer(ENTRIES)}`, random.bytes(100 + random.integer(200))] as const;
@@ -34,7 +34,7 @@ async function inspectJournal(files: Files, truth: Truth): Promise<StoreContents
   let warnings = 0;
   try {
     const doubts = [["doubt", Uint8Array.of(1)]] as const;
-    const place = timeless(new MemoryDisk(files), DIRECTORY, () => warnings++);
+    const place = frozenEnvironment(new MemoryDisk(files), DIRECTORY, () => warnings++);
     const journal = await openNodeJournal({ ...place, doubts });
     const values = new Map([...truth.written.keys()].map((name) => [name, journal.get(name)]));
     values.set("identity", fromHex(journal.identity));
@@ -51,7 +51,7 @@ async function inspectJournal(files: Files, truth: Truth): Promise<StoreContents
 
 /** Verify the files as a plain journal. */
 async function verifyMetadata(files: Files): Promise<readonly Damage[]> {
-  const options = { ...timeless(new MemoryDisk(files), DIRECTORY), sync: "always" } as const;
+  const options = { ...frozenEnvironment(new MemoryDisk(files), DIRECTORY), sync: "always" } as const;
   const journal = await openJournal(options, () => true);
   const damage = await journal.verify();
   await journal.close();

@@ -1,4 +1,4 @@
-/** Flips the bits of several exhibits on all cores. */
+/** Flips the bits of several targets on all cores. */
 
 import { addFlips, Bench, type FlipTotals, noFlips } from "./flip_campaign.ts";
 import type { BitRange } from "./flip_worker.ts";
@@ -8,9 +8,9 @@ const STRETCH_BITS = 1_024;
 
 /** Options of {@link flipAll}. */
 export interface FlipOptions {
-  /** Names of the exhibits. */
+  /** Names of the targets. */
   readonly names: readonly string[];
-  /** Most bits to flip in each exhibit, in ranges that are spread evenly. Default: all. */
+  /** Most bits to flip in each target, in ranges that are spread evenly. Default: all. */
   readonly bits?: number;
   /** Number of workers. */
   readonly workers: number;
@@ -18,7 +18,7 @@ export interface FlipOptions {
   readonly onProgress?: (share: number, flips: number) => void;
 }
 
-/** Flip the bits. Returns the results by exhibit. */
+/** Flip the bits. Returns the results by target. */
 export async function flipAll(
   { names, bits = Infinity, workers, onProgress = () => {} }: FlipOptions,
 ): Promise<

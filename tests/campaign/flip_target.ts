@@ -1,4 +1,4 @@
-/** An exhibit: the files of a store in which bits are flipped, and what was written to the store. */
+/** A target: the files of a store in which bits are flipped, and what was written to the store. */
 
 import { fromHex } from "../../storage/util/bytes.ts";
 import { type Damage, EngineError } from "../../storage/engine/engine.ts";
@@ -45,7 +45,7 @@ export class Truth {
 }
 
 /** The files of a store, one of which gets flipped bits. */
-export interface Exhibit {
+export interface FlipTarget {
   /** The engine and the kind of file. */
   readonly name: string;
   /** All files of the store. */

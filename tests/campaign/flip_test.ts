@@ -2,13 +2,13 @@
 
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Bench, rangesOf } from "./flip_campaign.ts";
-import { type Exhibit, type StoreContents, Truth } from "./flip_target.ts";
-import { EXHIBITS } from "./flip_targets.ts";
+import { type FlipTarget, type StoreContents, Truth } from "./flip_target.ts";
+import { FLIP_TARGETS } from "./flip_targets.ts";
 import type { Files } from "./memory_disk.ts";
 
 const FLIPS = 250;
 
-for (const name of EXHIBITS) {
+for (const name of FLIP_TARGETS) {
   Deno.test(`FAULTS 40, 41: each of ${FLIPS} flipped bits is detected, and no read returns wrong data (${name})`, async () => {
     const bench = await Bench.prepare(name);
     const { unnoticed, wrong } = await bench.flip(bench.sample(FLIPS, 1));
@@ -18,7 +18,7 @@ for (const name of EXHIBITS) {
 }
 
 /** A store of one file with values of 4 bytes each. `isChecked` tells which values have a checksum. */
-function trusting(isChecked: (index: number) => boolean): Exhibit {
+function trusting(isChecked: (index: number) => boolean): FlipTarget {
   const bytes = Uint8Array.from({ length: 64 }, (_, i) => i * 37);
   const truth = new Truth();
   for (let i = 0; i < 16; i++) truth.write([[`value ${i}`, bytes.slice(4 * i, 4 * i + 4)]]);

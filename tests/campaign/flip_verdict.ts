@@ -1,7 +1,7 @@
 /** Judges what one flipped bit has done to a store. */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
-import type { Exhibit, StoreContents, Truth } from "./flip_target.ts";
+import type { FlipTarget, StoreContents, Truth } from "./flip_target.ts";
 
 /**
  * How a flip was noticed. The first that applies counts. `refused`: the store does not open, and says why. `open`:
@@ -30,23 +30,23 @@ export interface FlipVerdict {
   readonly wrong: string | null;
 }
 
-/** Flip one bit of an exhibit, open its store, and judge it. */
+/** Flip one bit of a target, open its store, and judge it. */
 export async function judgeFlip(
-  exhibit: Exhibit,
+  target: FlipTarget,
   healthyId: string | null,
   bit: number,
 ): Promise<FlipVerdict> {
-  const bytes = exhibit.files.get(exhibit.path)!;
+  const bytes = target.files.get(target.path)!;
   const flipped = bytes.slice();
   flipped[bit >> 3]! ^= 1 << bit % 8;
   let seen: StoreContents;
   try {
-    seen = await exhibit.inspect(new Map([...exhibit.files, [exhibit.path, flipped]]), exhibit.truth);
+    seen = await target.inspect(new Map([...target.files, [target.path, flipped]]), target.truth);
   } catch (error) {
     return { notice: "unnoticed", wrong: `it threw ${(error as Error).stack}` };
   }
   const notice = noticeOf(seen);
-  return { notice, wrong: wrongIn(seen, exhibit.truth, notice, healthyId) };
+  return { notice, wrong: wrongIn(seen, target.truth, notice, healthyId) };
 }
 
 function noticeOf({ refusal, damageAtOpen, values, damage, warnings }: StoreContents): Notice {

@@ -4,9 +4,9 @@
 
 import { Bench } from "./flip_campaign.ts";
 
-/** A range of bits in an exhibit. */
+/** A range of bits in a target. */
 export interface BitRange {
-  /** The name of the exhibit. */
+  /** The name of the target. */
   readonly name: string;
   /** The first bit. */
   readonly from: number;

@@ -19,7 +19,11 @@ const clock: Clock = {
 };
 
 /** The environment of a directory on a disk. `onWarning` is called for every warning and error that is logged. */
-export function timeless(disk: Disk, directory: string, onWarning: () => void = () => {}): EngineLocation {
+export function frozenEnvironment(
+  disk: Disk,
+  directory: string,
+  onWarning: () => void = () => {},
+): EngineLocation {
   const log: Log = { debug() {}, info() {}, warn: onWarning, error: onWarning, with: () => log };
   // The network is left out, because no engine uses it.
   return { clock, log, disk, directory, random: new SimulatedRandom("timeless") } as Omit<

@@ -1,35 +1,38 @@
-/** Plays random stories: operations on a store, in random order with all faults that its machine may have. */
+/** Plays random histories: operations on a store, in random order with all faults that its machine may have. */
 
 import fc from "fast-check";
 import { anyOperation } from "../../storage/testing/operation.ts";
-import { stories } from "../../storage/testing/histories.ts";
+import { histories } from "../../storage/testing/histories.ts";
 import type { EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
 
 /** Options of a campaign. */
-export interface StoryOptions {
+export interface HihistoryCampaignOptions {
   /** The engine to test. */
   readonly subject: EngineSubject;
-  /** Number of stories. */
-  readonly stories: number;
-  /** Decides which stories are played. */
+  /** Number of histories. */
+  readonly histories: number;
+  /** Decides which histories are played. */
   readonly seed: number;
-  /** Called with the number of stories that were played so far. */
-  readonly onTold?: (count: number) => void;
+  /** Called with the number of histories that were played so far. */
+  readonly onPlayed?: (count: number) => void;
 }
 
-/** Play stories until one fails. Returns null if none does, else the steps that matter, and the reason. */
-export async function storyCampaign(options: StoryOptions): Promise<string | null> {
-  const { subject, stories: numRuns, seed, onTold = () => {} } = options;
+/** Play histories until one fails. Returns null if none does, else the steps that matter, and the reason. */
+export async function historyCampaign(options: HihistoryCampaignOptions): Promise<string | null> {
+  const { subject, histories: numRuns, seed, onPlayed = () => {} } = options;
   let told = 0;
   const newWorld = (seed: number) => {
-    onTold(++told);
+    onPlayed(++told);
     return simulatedWorld(seed);
   };
-  const { failed, counterexample, errorInstance } = await fc.check(stories(subject, newWorld, anyOperation), {
-    numRuns,
-    seed,
-  });
+  const { failed, counterexample, errorInstance } = await fc.check(
+    histories(subject, newWorld, anyOperation),
+    {
+      numRuns,
+      seed,
+    },
+  );
   if (!failed) return null;
   const [world, operations] = counterexample!;
   const steps = operations.map((operation) => `  ${JSON.stringify(operation)}\n`).join("");

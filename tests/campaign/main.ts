@@ -7,7 +7,7 @@ import { Progress } from "../../cli/common/progress.ts";
 import { RealTerminal, type Terminal } from "../../cli/common/terminal.ts";
 import { ENGINES, type TestedEngine } from "../../storage/testing/engines.ts";
 import { rangesOf } from "./flip_campaign.ts";
-import { EXHIBITS } from "./flip_targets.ts";
+import { FLIP_TARGETS } from "./flip_targets.ts";
 import { flipAll } from "./flip_run.ts";
 import { NOTICES } from "./flip_verdict.ts";
 import { killCampaign, killsOf, type KillTotals } from "./kill_campaign.ts";
@@ -15,7 +15,7 @@ import { linearizable, LINEARIZABLE_FLAGS } from "./linearizable_main.ts";
 import { FATES } from "./elements.ts";
 import { SET_FAULTS, type SetFault, type SetOutcome, setRun, sumFates } from "./set_campaign.ts";
 import { absence, grow, REAL_FLAGS, upgrade } from "./real_main.ts";
-import { storyCampaign } from "./history_campaign.ts";
+import { historyCampaign } from "./history_campaign.ts";
 import { CALLS, whyNotTraced } from "./strace.ts";
 
 const NAMES = Object.keys(ENGINES) as TestedEngine[];
@@ -28,8 +28,8 @@ const FLAGS = {
     "Whose files (default: everybody's; node: its own journal)",
   ),
   kills: withDefault(kind.integer(1, 1_000_000), 2_000, "kill: how many, for each engine"),
-  seed: withDefault(kind.integer(0, 1_000_000_000, "SEED"), 1, "kill, stories: decides what is done"),
-  stories: withDefault(kind.integer(1, 1_000_000_000), 10_000, "stories: how many, for each engine"),
+  seed: withDefault(kind.integer(0, 1_000_000_000, "SEED"), 1, "kill, histories: decides what is done"),
+  histories: withDefault(kind.integer(1, 1_000_000_000), 10_000, "histories: how many, for each engine"),
   bits: optional(kind.integer(1, 100_000_000), "flip: at most so many bits of each file (default: all)"),
   runs: withDefault(kind.integer(1, 1000), 12, "sets: how many, each with another kind of fault"),
   seconds: withDefault(kind.integer(1, 3600), 60, "sets, linearizable: how long a run's clients are at work"),
@@ -52,7 +52,7 @@ const USAGE = 2;
 
 const HELP = `deno task campaign kill     processes are killed at system calls while they write to real files
 deno task campaign flip     every bit of files of each kind is flipped, one at a time
-deno task campaign stories  everything befalls simulated stores, in random order
+deno task campaign histories  everything befalls simulated stores, in random order
 deno task campaign sets     real nodes are cut off, paused and killed under load; every element is looked for
 deno task campaign absence  a real node is away under load, and returns; then its disk is lost, and it is replaced
 deno task campaign grow     real nodes join and leave a cluster of many keys under load; what moves is measured
@@ -65,7 +65,7 @@ deno task campaign linearizable
 const CAMPAIGNS: Readonly<Record<string, (flags: Flagged, terminal: Terminal) => Promise<number>>> = {
   kill,
   flip,
-  stories: tell,
+  histories: playHistories,
   sets,
   absence: (flags, terminal) => judged(absence, flags, terminal),
   grow: (flags, terminal) => judged(grow, flags, terminal),
@@ -127,7 +127,7 @@ async function kill({ engine, kills, seed, workers }: Flagged, terminal: Termina
 
 async function flip({ engine, bits, workers }: Flagged, terminal: Terminal): Promise<number> {
   const start = performance.now();
-  const names = EXHIBITS.filter((name) => engine === undefined || name.startsWith(`${engine}:`));
+  const names = FLIP_TARGETS.filter((name) => engine === undefined || name.startsWith(`${engine}:`));
   const progress = new Progress(terminal);
   const totals = await flipAll({
     names,
@@ -153,17 +153,17 @@ async function flip({ engine, bits, workers }: Flagged, terminal: Terminal): Pro
   return sumUp(problems, start, terminal);
 }
 
-async function tell({ engine, stories, seed }: Flagged, terminal: Terminal): Promise<number> {
+async function playHistories({ engine, histories, seed }: Flagged, terminal: Terminal): Promise<number> {
   const start = performance.now();
   const progress = new Progress(terminal);
   const problems: string[] = [];
   for (const name of NAMES.filter((name) => engine === undefined || engine === name)) {
-    const onTold = (count: number) =>
-      progress.show(count / stories, `${name}: ${count} of ${stories} stories`);
-    const problem = await storyCampaign({ subject: ENGINES[name], stories, seed, onTold });
+    const onPlayed = (count: number) =>
+      progress.show(count / histories, `${name}: ${count} of ${histories} histories`);
+    const problem = await historyCampaign({ subject: ENGINES[name], histories, seed, onPlayed });
     progress.clear();
     if (problem !== null) problems.push(problem);
-    else terminal.out(`${name}: ${stories} stories from seed ${seed} ended well\n`);
+    else terminal.out(`${name}: ${histories} histories from seed ${seed} ended well\n`);
   }
   return sumUp(problems, start, terminal);
 }

@@ -12,7 +12,7 @@ import {
   prefetching,
 } from "../../storage/testing/prefetching.ts";
 import { anyOperation, calmOperation, mortalOperation, recordOf } from "../../storage/testing/operation.ts";
-import { stories } from "../../storage/testing/histories.ts";
+import { histories } from "../../storage/testing/histories.ts";
 import { onRealDisk, simulatedWorld } from "../../storage/testing/worlds.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 
@@ -53,12 +53,12 @@ for (const name of ["lsm", "bitcask"] as const) {
       return world;
     };
     for (const operation of [mortalOperation, anyOperation]) {
-      await fc.assert(stories(subject, slowWorld, operation), { numRuns: 30 });
+      await fc.assert(histories(subject, slowWorld, operation), { numRuns: 30 });
     }
   });
 
   Deno.test(`${name} prefetches: the answers are right on the real disk`, () =>
-    onRealDisk((newWorld) => fc.assert(stories(subject, newWorld, calmOperation), { numRuns: 3 })));
+    onRealDisk((newWorld) => fc.assert(histories(subject, newWorld, calmOperation), { numRuns: 3 })));
 
   Deno.test(`${name} prefetches: gets share each piece, and read nothing in place, not even an index or a large record`, async () => {
     const { world, counts, get } = await coldStore(name);

@@ -1,6 +1,6 @@
 import type { Disk, DiskFile } from "../../storage/env/environment.ts";
 import { assert, assertRejects } from "../../storage/util/testing/assert.ts";
-import type { StoryOperation } from "../../storage/testing/operation.ts";
+import type { HistoryOperation } from "../../storage/testing/operation.ts";
 import { play } from "../../storage/testing/histories.ts";
 import type { EngineLocation, EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
@@ -13,10 +13,10 @@ import { LsmTree } from "../../storage/lsm/lsm_tree.ts";
 import type { VersionChanges } from "../../storage/lsm/version.ts";
 
 /** Writes, removals and dropped partitions. They are so many that several levels are compacted. */
-const WORKLOAD: readonly StoryOperation[] = Array.from({ length: 90 }, (_, i): StoryOperation[] => {
+const WORKLOAD: readonly HistoryOperation[] = Array.from({ length: 90 }, (_, i): HistoryOperation[] => {
   const size = i % 5 === 4 ? null : 40 + 7 * (i % 13);
   const changes = [{ p: i % 2, k: i % 6, size }, { p: 1, k: (i * 5) % 9, size: 60 }];
-  const operations: StoryOperation[] = [{ kind: "write", changes }, { kind: "pause" }];
+  const operations: HistoryOperation[] = [{ kind: "write", changes }, { kind: "pause" }];
   // The first tables do not overlap, so compaction moves one.
   if (i < 4) operations[0] = { kind: "write", changes: [{ p: 0, k: i, size: TINY.memtableBytes }] };
   if (i % 40 === 30) operations.push({ kind: "drop", p: i % 3 });

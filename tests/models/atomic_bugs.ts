@@ -1,4 +1,7 @@
-/** Mistakes that the model of atomic changes must find. Each is planted in the product, or in the model's nodes. */
+/**
+ * Deliberate bugs that the model of atomic changes must detect, which shows that its checker is effective. Each bug is
+ * planted by replacing a function of the product or of the model's nodes.
+ */
 
 import * as batchModule from "../../actors/dynamo/atomic/batch.ts";
 import * as changeModule from "../../actors/dynamo/atomic/change.ts";
@@ -14,14 +17,14 @@ import { substitute, substituteMethod } from "../../storage/util/testing/substit
 import { watchOnlyExistence, watchOnlyTheRead } from "../sim/planted/watch.ts";
 import { AtomicNode, ModelHost, ModelLeader } from "./atomic_node.ts";
 import { isSameObject, ModelStore, TERM_KEY } from "./atomic_store.ts";
-import type { WeatherName } from "./atomic_fault_mix.ts";
+import type { FaultMixName } from "./atomic_fault_mix.ts";
 
-/** A mistake, and a history in which it breaks a rule. */
+/** A planted bug, with the fault mix and seed of a history that exposes it. */
 export interface ModelBug {
   readonly title: string;
-  readonly weather: WeatherName;
+  readonly faultMix: FaultMixName;
   readonly seed: number;
-  /** The rule that it breaks. The default is "not linearizable". */
+  /** The violation that the checker must report. The default is "not linearizable". */
   readonly rule?: string;
   plant(): void;
 }
@@ -31,7 +34,7 @@ type Reading = readingModule.MajorityReading;
 const { NO_TERM, chooseWinner } = winnerModule;
 const VANISHES = "an acknowledged value vanishes";
 
-/** Falsifies what a leader, or a linearizable reader, learns from its read. */
+/** Plants a bug that alters the result of each quorum read by a leader, or by a client's linearizable read. */
 function misread(who: "leader" | "reader", falsify: (reading: Reading) => Partial<Reading>): void {
   substituteMethod(AtomicNode.prototype, "read", (original) =>
     function* (this: AtomicNode, key, term) {
@@ -45,7 +48,7 @@ const trustPlainValue = ({ object, isEqual }: Reading) => ({
   isEqual: isEqual || chooseWinner(object?.siblings ?? [])?.ballot === undefined,
 });
 
-/** Changes the requests that nodes send to replicas. */
+/** Plants a bug that alters the requests that nodes send to replicas. */
 function misask(change: (request: Parameters<AtomicNode["ask"]>[0]) => object): void {
   substituteMethod(AtomicNode.prototype, "ask", (original) =>
     function (this: AtomicNode, request) {
@@ -53,7 +56,7 @@ function misask(change: (request: Parameters<AtomicNode["ask"]>[0]) => object): 
     });
 }
 
-/** Changes the version that a leader creates. */
+/** Plants a bug that alters each version that a leader creates. */
 function mischange(change: (version: Sibling, draft: draftModule.ChangeDraft) => Sibling): void {
   substitute(draftModule, (original) => ({
     createChange(held, draft, dot, wallMs) {
@@ -69,13 +72,13 @@ function mischange(change: (version: Sibling, draft: draftModule.ChangeDraft) =>
 
 const bug = (
   title: string,
-  weather: WeatherName,
+  faultMix: FaultMixName,
   seed: number,
   plant: () => void,
   rule?: string,
 ): ModelBug => ({
   title,
-  weather,
+  faultMix,
   seed,
   plant,
   ...rule && { rule },
@@ -83,7 +86,7 @@ const bug = (
 
 // deno-fmt-ignore
 export const MODEL_BUGS: readonly ModelBug[] = [
-  // Terms
+  // Bugs in the handling of leaders' terms
   bug("a leader counts every answer, whatever term it names", "rivals", 1, () =>
     substitute(readingModule, () => ({ countsForRead: ({ ok }) => ok, countsForWrite: ({ ok }) => ok }))),
   bug("an acknowledgement counts although the replica knows a later term", "rivals", 2, () =>
@@ -110,7 +113,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     });
   }),
 
-  // Batches
+  // Bugs in how a leader runs a batch of changes
   bug("after a batch was in doubt, the changes that wrote are tried again too", "reads", 1, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "hasWritten", () => () => false)),
   bug("the leader repeats a change after it has created its version", "reads", 1, () =>
@@ -133,7 +136,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   bug("the leader builds on a plain value that only one replica holds", "puts", 14, () =>
     misread("leader", trustPlainValue), VANISHES),
 
-  // Blind changes
+  // Bugs in blind changes, which overwrite a key without reading it first
   bug("every batch skips the read, and builds on the leader's own copy", "blindSets", 1, () =>
     substituteMethod(ModelHost.prototype, "read", () => function* (this: ModelHost, term) {
       const { store, world } = this.node;
@@ -146,7 +149,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   bug("a batch that writes nothing skips the read", "blindSets", 1, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "overwrites", () => () => true)),
 
-  // Reads
+  // Bugs in linearizable reads
   bug("a leader answers a read from a version of an earlier term", "reads", 54, () =>
     misread("leader", () => ({ term: NO_TERM }))),
   bug("a reader trusts equal answers although a later term has begun", "reads", 80, () =>
@@ -173,7 +176,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       return { ...original.call(this, isReader ? answers.slice(0, 2) : answers, ring), needsLateCopy };
     })),
 
-  // The winner
+  // Bugs in choosing which of several concurrent versions wins
   bug("a change carries the present time in place of the write time of its base", "ties", 4, () =>
     mischange(({ inherited: _, ...rest }) => rest), VANISHES),
   bug("a set hides the changes that were made after it had failed", "failedSets", 21, () =>
@@ -201,11 +204,11 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   bug("a plain write leaves no rewrite markers", "rewrites", 29, () =>
     substitute(objectModule, () => ({ withRewriteMarkers: (vector) => vector })), "a read undoes an update"),
 
-  // Expiry
+  // Bugs in the expiry of values
   bug("a call finds a value expired, and no tombstone is written", "leases", 5, () =>
     substitute(readingModule, () => ({ needsTombstone: () => false }))),
 
-  // Contexts
+  // Bugs in the causal contexts that clients use for compare-and-set
   bug("a rewrite forgets which version it repeats", "contexts", 1, () =>
     mischange(({ rewriteOf: _, ...rest }) => rest), "a valid context is refused"),
   bug("the context of a plain read does not name the change that it has shown", "contexts", 0, () =>
@@ -221,7 +224,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
         return { ...outcome, context: encodeContext({ vector: created.object.vector }, key, clusterId) };
       })),
 
-  // WATCH
+  // Bugs in the Redis WATCH command
   bug("WATCH notices only that a key appears or disappears", "watches", 1, watchOnlyExistence),
   bug("WATCH misses an earlier write of the same batch", "watches", 1, watchOnlyTheRead),
   bug("WATCH misses that the key has expired", "lateWatches", 1, () =>
@@ -232,7 +235,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       },
     }))),
 
-  // Siblings and retry markers
+  // Bugs in how atomic changes interact with siblings and retried writes
   bug("a change replaces all siblings", "siblings", 1, () =>
     substitute(draftModule, () => ({ chooseKept: () => [] })), VANISHES),
   bug("a compare-and-set looks only at the winner", "siblings", 13, () =>

@@ -1,4 +1,7 @@
-/** The nodes, of which three own the partition at first: their repairs, backfills, moves, collections and faults. */
+/**
+ * The cluster of `atomic_model.ts`: five or six nodes, three of which initially own the partition. It runs the
+ * background work (anti-entropy, expiry, backfills, partition moves and tombstone collection), and injects the faults.
+ */
 
 import type { Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { expiresAt } from "../../actors/dynamo/object/conflicts.ts";
@@ -10,7 +13,7 @@ import { FOREVER, TICKS, type TimedWorld, waitFor } from "./atomic_world.ts";
 const holdersOf = ({ owners, others }: ModelRing) => [...new Set([...owners, ...others])];
 
 export class AtomicCluster implements ModelPeers {
-  /** The latest ring. Each node learns of it in its own time. */
+  /** The latest ring. Each node learns of a new ring after its own random delay. */
   ring: ModelRing = { epoch: 1, owners: [0, 1, 2], others: [], phase: "rest" };
   readonly nodes: readonly AtomicNode[];
   /** The node whose disk was lost last. Only one disk is lost at a time. */
@@ -19,7 +22,7 @@ export class AtomicCluster implements ModelPeers {
 
   constructor(readonly world: TimedWorld) {
     this.nodes = Array.from(
-      { length: world.weather.ownerCounts === null ? 5 : 6 },
+      { length: world.faultMix.ownerCounts === null ? 5 : 6 },
       (_, id) => new AtomicNode(world, this, id, this.ring),
     );
     for (const node of this.nodes) this.#restart(node);
@@ -35,10 +38,13 @@ export class AtomicCluster implements ModelPeers {
     return this.nodes[this.world.random.pick(ring.owners)]!;
   }
 
-  /** The owner to which `from` sends a change. */
+  /**
+   * Chooses the leader to which the node `from` sends an atomic change: normally the first owner that is reachable and
+   * has a complete copy, but sometimes a random owner.
+   */
   leaderFor(from: AtomicNode): AtomicNode {
-    const { now, random, weather } = this.world;
-    if (random.chance(weather.rivals)) return this.anyOwner(from.ring);
+    const { now, random, faultMix } = this.world;
+    if (random.chance(faultMix.rivals)) return this.anyOwner(from.ring);
     const owners = from.ring.owners.map((id) => this.nodes[id]!);
     return owners.find(({ id, wakesAt, store }) =>
       wakesAt <= now && from.cutUntil[id]! <= now && !store.isIncomplete
@@ -50,7 +56,7 @@ export class AtomicCluster implements ModelPeers {
     if (this.world.random.chance(share)) this.#strike(node);
   }
 
-  /** Starts the process of a node again. The caller restarts its store. */
+  /** Restarts a node's leader and background tasks. The caller must restart the node's store. */
   #restart(node: AtomicNode): void {
     node.start.isOver = true;
     const start = node.start = { isOver: false, process: node };
@@ -61,12 +67,12 @@ export class AtomicCluster implements ModelPeers {
   }
 
   *#repair(node: AtomicNode): Procedure<void> {
-    const { world, world: { random, weather } } = this;
+    const { world, world: { random, faultMix } } = this;
     for (;;) {
-      yield* world.sleep(weather.repairs);
+      yield* world.sleep(faultMix.repairs);
       const { ring, store: { memory } } = node;
       if (!ring.owners.includes(node.id)) continue;
-      const keys = [random.integer(weather.keys), ...random.chance(0.3) ? [TERM_KEY] : []];
+      const keys = [random.integer(faultMix.keys), ...random.chance(0.3) ? [TERM_KEY] : []];
       const [to, gcRound] = [this.anyOwner(ring), world.announced];
       node.send(to, to.store.start, () => {
         if (!to.store.accepts(ring.epoch, gcRound)) return;
@@ -76,12 +82,15 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Lets a leader read a key when the copy of a node has expired, as `actors/repair/expirer.ts` does. */
+  /**
+   * Asks the leader to read a key whose local copy has expired, as `actors/repair/expirer.ts` does. The read makes the
+   * leader write a tombstone.
+   */
   *#expire(node: AtomicNode): Procedure<void> {
-    const { world, world: { random, weather } } = this;
-    while (weather.ttls > 0 || weather.calls.includes("expire")) {
-      yield* world.sleep(weather.repairs);
-      const index = random.integer(weather.keys);
+    const { world, world: { random, faultMix } } = this;
+    while (faultMix.ttls > 0 || faultMix.calls.includes("expire")) {
+      yield* world.sleep(faultMix.repairs);
+      const index = random.integer(faultMix.keys);
       const copy = node.store.memory[index];
       if (!copy || expiresAt(copy) > node.wallMs()) continue;
       const { leader } = this.leaderFor(node);
@@ -90,12 +99,12 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Learns of new rings, and backfills an incomplete copy from all other holders. */
+  /** A node's background task that adopts new rings, and backfills the node's copy whenever it is incomplete. */
   *#follow(node: AtomicNode): Procedure<void> {
     const { world } = this;
     const { id, store } = node;
     for (;;) {
-      yield* world.sleep(world.weather.calm);
+      yield* world.sleep(world.faultMix.calm);
       if (node.ring !== this.ring && world.random.chance(0.6)) {
         const [had, has] = [holdersOf(node.ring).includes(id), holdersOf(this.ring).includes(id)];
         node.ring = this.ring;
@@ -108,7 +117,10 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Returns whether the node has copied from all sources. */
+  /**
+   * Copies the partition to this node from the other owners. Returns false if a source was unavailable, a sync timed
+   * out or a store restarted, in which case the backfill must be retried.
+   */
   *#backfill({ id, ring, store }: AtomicNode): Procedure<boolean> {
     const { world } = this;
     const holders = ring.phase === "settling" ? holdersOf(ring) : ring.owners;
@@ -132,7 +144,7 @@ export class AtomicCluster implements ModelPeers {
   }
 
   #drawOwners(old: readonly number[]): readonly number[] {
-    const { random, weather: { ownerCounts } } = this.world;
+    const { random, faultMix: { ownerCounts } } = this.world;
     const ids = this.nodes.map(({ id }) => id);
     if (ownerCounts === null) {
       const added = random.pick(ids.filter((id) => !old.includes(id)));
@@ -148,30 +160,31 @@ export class AtomicCluster implements ModelPeers {
     this.ring = { epoch: this.ring.epoch + 1, owners, others, phase };
   }
 
-  /** Waits until all holders know the ring, and have complete copies. */
+  /** Waits until all old and new owners know the latest ring and have complete copies of the partition. */
   *#untilReady(): Procedure<void> {
     const { world, nodes } = this;
     const isReady = (id: number) => nodes[id]!.ring === this.ring && !nodes[id]!.store.isIncomplete;
-    do yield* world.sleep(world.weather.calm); while (!holdersOf(this.ring).every(isReady));
+    do yield* world.sleep(world.faultMix.calm); while (!holdersOf(this.ring).every(isReady));
   }
 
   *#move(): Procedure<void> {
-    const { world, world: { random, weather }, nodes, ring: { owners: old } } = this;
+    const { world, world: { random, faultMix }, nodes, ring: { owners: old } } = this;
     const next = this.#drawOwners(old);
     const staying = next.filter((id) => old.includes(id));
     this.#enter("copying", old, next);
     yield* this.#untilReady();
-    // If the list shrinks, the owners that stay must copy, too.
+    // If the number of owners shrinks, the remaining owners must also backfill, because a majority of the shorter list
+    // could otherwise miss an acknowledged write.
     for (const id of next.length < old.length ? staying : []) {
-      while (!(yield* this.#backfill(nodes[id]!))) yield* world.sleep(weather.calm);
+      while (!(yield* this.#backfill(nodes[id]!))) yield* world.sleep(faultMix.calm);
     }
     this.#enter("settling", next, old);
-    if (weather.ownerCounts !== null && random.chance(0.4)) {
-      yield* world.sleep(4 * weather.calm);
+    if (faultMix.ownerCounts !== null && random.chance(0.4)) {
+      yield* world.sleep(4 * faultMix.calm);
       this.#enter("copying", old, next);
       world.count("moves that go back to copying");
       yield* this.#untilReady();
-      if (random.chance(0.5)) return this.#enter("rest", old, []); // a cancel
+      if (random.chance(0.5)) return this.#enter("rest", old, []); // the move is cancelled
       this.#enter("settling", next, old);
     }
     yield* this.#untilReady();
@@ -182,16 +195,19 @@ export class AtomicCluster implements ModelPeers {
     }
   }
 
-  /** Removes a tombstone that all owners hold, but only at some of them. */
+  /**
+   * Collects tombstones that all owners have stored. Each tombstone is removed from only a random subset of the owners,
+   * as if the collection had been interrupted.
+   */
   *#collect(): Procedure<void> {
     const { world, world: { random } } = this;
     for (;;) {
       yield* world.sleep(40);
-      // A collection should end before the calls go on.
-      if (world.weather.idles && !world.isIdle) continue;
+      // If the history has idle periods, start collections only then, so that they tend to finish before calls resume.
+      if (world.faultMix.idles && !world.isIdle) continue;
       const { ring } = this;
       const stores = ring.owners.map((id) => this.nodes[id]!.store);
-      const key = random.integer(world.weather.keys);
+      const key = random.integer(world.faultMix.keys);
       const listed = stores[0]!.disk[key]!;
       const holdsListed = ({ memory, disk }: typeof stores[0]) =>
         isSameObject(memory[key]!, listed) && isSameObject(disk[key]!, listed);
@@ -211,14 +227,14 @@ export class AtomicCluster implements ModelPeers {
   *#nemesis(): Procedure<void> {
     const { world, world: { random } } = this;
     for (;;) {
-      yield* world.sleep(4 * world.weather.calm);
+      yield* world.sleep(4 * world.faultMix.calm);
       for (const { store } of this.nodes) if (random.chance(0.6)) store.backup = store.disk;
       this.#strike(this.nodes[random.pick(holdersOf(this.ring))]!);
     }
   }
 
   #strike(node: AtomicNode): void {
-    const { world, world: { random, now, weather: { faults } }, nodes, ring } = this;
+    const { world, world: { random, now, faultMix: { faults } }, nodes, ring } = this;
     if (world.isIdle || faults.length === 0) return;
     const fault = random.pick(faults);
     const endsAt = now + random.integer(random.pick([30, 150]));

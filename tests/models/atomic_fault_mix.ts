@@ -1,60 +1,84 @@
 /**
- * The mix of calls and faults in one history of `atomic_model.ts`. Uniformly random faults miss the subtle races. So
- * each named weather makes one family of races frequent, and draws the rest of its mix at random.
+ * Defines which calls and faults occur in a history of `atomic_model.ts`, and how often. Uniformly random faults rarely
+ * trigger subtle races. So each named fault mix fixes the parameters that make one family of races frequent, and the
+ * remaining parameters are chosen at random.
  */
 
 import type { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 
-/** `get` is linearizable, and `peek` is a plain read of a majority. The others are atomic changes; `set` is Redis's. */
+/**
+ * The two reads and the atomic changes. `get` is a linearizable read, and `peek` is an ordinary quorum read. `set` is
+ * the Redis SET command, `nx` is SET NX, and `cas` is a compare-and-set.
+ */
 const ATOMIC_CALLS = ["get", "peek", "set", "nx", "cas", "append", "del", "expire"] as const;
 /**
- * Plain writes, which may be re-sent. `put` has no context, and `update` has the client's last one. `replace` and
- * `erase` read one: they are the native `set` and `delete`.
+ * The plain (non-atomic) writes, which a client may retry. `put` sends no causal context, and `update` sends the last
+ * context that the client received. `replace` and `erase` are the native API's `set` and `delete`: their coordinator
+ * first reads the key's current context, so that they overwrite all existing values.
  */
 export const PLAIN_WRITES = ["put", "update", "replace", "erase"] as const;
 /**
- * `watch` is an atomic SET that depends on a WATCH, for which it uses the client's last context. `badSet` has a wrong
- * time to live, so it is blind but writes nothing.
+ * Every kind of call that a client can make. `watch` is a SET guarded by a Redis WATCH on the client's last context.
+ * `badSet` is a SET with an invalid time to live: like any SET it ignores the old value, but it writes nothing.
  */
 export type ModelCallKind = typeof ATOMIC_CALLS[number] | "watch" | "badSet" | typeof PLAIN_WRITES[number];
 
-/** `store` and `leader` restart only that actor. `wipe` loses a disk. */
+/**
+ * The faults that can hit a node. `crash` restarts its whole process, whereas `store` and `leader` restart only that
+ * actor. `pause` freezes the process, `cut` is a network partition, `wipe` loses the node's disk, and `move` starts
+ * moving the data to other owners.
+ */
 const FAULTS = ["crash", "store", "leader", "pause", "cut", "wipe", "move"] as const;
 
-/** Times are in ticks. Shares are between 0 and 1. */
-export interface ModelWeather {
+/** The parameters of one history. Times are in ticks, and fractions are between 0 and 1. */
+export interface FaultMix {
   readonly calls: readonly ModelCallKind[];
   readonly faults: readonly typeof FAULTS[number][];
   readonly keys: number;
-  /** Whether a read that is not final waits for the remaining owners. Otherwise it goes to the leader at once. */
+  /**
+   * Whether a linearizable read that a majority cannot decide waits briefly for the remaining owners to respond.
+   * Otherwise the read is passed to the leader at once.
+   */
   readonly hedges: boolean;
-  /** A move draws one of these numbers of owners, and any nodes, and may go back. With null it swaps one owner. */
+  /**
+   * The numbers of owners that the partition may have after a move. A move picks one of these numbers and a random set
+   * of nodes, and may later be rolled back. If this is null, each move replaces exactly one owner.
+   */
   readonly ownerCounts: readonly number[] | null;
-  /** The share of all messages between nodes that get lost. */
+  /** The fraction of all messages between nodes that are lost. */
   readonly loss: number;
-  /** The share of the writes between nodes that get lost. */
+  /** The fraction of write requests between nodes that are lost, in addition to `loss`. */
   readonly lostWrites: number;
-  /** The share of the messages that are slow. */
+  /** The fraction of messages that are delayed. */
   readonly slow: number;
-  /** The share of the changes that go to a random owner, and not to the first one that can be reached. */
+  /**
+   * The fraction of atomic changes that are sent to a random owner instead of the first reachable owner, so that
+   * several leaders compete.
+   */
   readonly rivals: number;
-  /** The share of the values that have a time to live. */
+  /** The fraction of written values that have a time to live. */
   readonly ttls: number;
   /** The longest time between two calls of a client. */
   readonly think: number;
-  /** The longest time between two repairs by a node. */
+  /** The longest time between two anti-entropy messages from a node. */
   readonly repairs: number;
-  /** The longest time that a sync takes. */
+  /** The longest time that a sync to disk takes. */
   readonly syncs: number;
-  /** The longest time between two steps of a move or a backfill. Faults are four times as far apart. */
+  /**
+   * The longest delay between two steps of a partition move or a backfill. The longest delay between two randomly timed
+   * faults is four times this.
+   */
   readonly calm: number;
   /** How long a coordinator waits for a majority. */
   readonly timeout: number;
-  /** Whether there are long times without calls and faults, in which tombstones are collected. */
+  /** Whether the history has long idle periods without calls or faults, so that tombstones can be collected. */
   readonly idles: boolean;
-  /** The resolution of the wall clocks. Coarse clocks give many versions the same time. */
+  /** The resolution of the wall clocks. With a coarse clock, many versions get the same timestamp. */
   readonly resolution: number;
-  /** The share of the new versions, and of the answers of replicas, after which a fault strikes that node. */
+  /**
+   * The probability that a fault hits a node just after it creates a version (`atCreate`), or just after it responds to
+   * another node as a replica (`atAnswer`).
+   */
   readonly atCreate: number;
   readonly atAnswer: number;
 }
@@ -63,7 +87,7 @@ const PLAIN = { idles: false, timeout: 20, keys: 1, loss: 0, ttls: 0, syncs: 1, 
 const RIVALS = { ...PLAIN, rivals: 1, think: 20 };
 
 // deno-fmt-ignore
-export const WEATHERS = {
+export const FAULT_MIXES = {
   anything: { hedges: true },
   reads: {
     ...RIVALS, calls: ["append", "nx", "nx", "get", "get", "get"], lostWrites: 0.55, slow: 0, repairs: 60, timeout: 8,
@@ -178,7 +202,8 @@ export const WEATHERS = {
     ...PLAIN, calls: ["replace", "replace", "erase", "get", "peek", "peek"], ttls: 0.5, lostWrites: 0.5, timeout: 8,
     idles: true,
   },
-  // With two keys, a read of one confirms the term, while the leader's copy of the other is old.
+  // This mix uses two keys, so that a leader can confirm its term by reading one key while its local copy of the other
+  // key is stale.
   blindSets: {
     ...RIVALS, keys: 2, calls: ["set", "set", "badSet", "append", "get", "get"], rivals: 0.3, lostWrites: 0.3, slow: 0,
     repairs: 600, timeout: 8,
@@ -188,11 +213,11 @@ export const WEATHERS = {
     ...PLAIN, calls: ["set", "set", "set", "replace", "put", "update", "get", "peek"], rivals: 0.1, lostWrites: 0.3,
   },
   everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
-} satisfies Record<string, Partial<ModelWeather>>;
+} satisfies Record<string, Partial<FaultMix>>;
 
-export type WeatherName = keyof typeof WEATHERS;
+export type FaultMixName = keyof typeof FAULT_MIXES;
 
-export function drawWeather(name: WeatherName, random: SimulatedRandom): ModelWeather {
+export function drawFaultMix(name: FaultMixName, random: SimulatedRandom): FaultMix {
   const some = <T>(all: readonly T[]) => all.filter(() => random.chance(0.6));
   return {
     calls: ["append", ...some([...ATOMIC_CALLS, "get", "set"] as const)],
@@ -214,6 +239,6 @@ export function drawWeather(name: WeatherName, random: SimulatedRandom): ModelWe
     atAnswer: random.pick([0, 0.01]),
     hedges: false,
     ownerCounts: null,
-    ...WEATHERS[name],
+    ...FAULT_MIXES[name],
   };
 }

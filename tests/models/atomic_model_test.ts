@@ -1,4 +1,7 @@
-/** Plays histories of `atomic_model.ts`. `MODEL_HISTORIES=5000` plays more, and `MODEL_SEED` names the first seed. */
+/**
+ * Checks random histories of `atomic_model.ts`, and that the model detects each bug in `atomic_bugs.ts`. Set
+ * `MODEL_HISTORIES=5000` to run more histories, and `MODEL_SEED` to choose the first seed.
+ */
 
 import { isFinal } from "../../actors/dynamo/atomic/reading.ts";
 import { change } from "../../actors/dynamo/atomic/testing/versions.ts";
@@ -11,15 +14,18 @@ import { playHistory } from "./atomic_model.ts";
 import { AtomicCluster } from "./atomic_cluster.ts";
 import { type ModelRing, type ModelStore, TERM_KEY } from "./atomic_store.ts";
 import { TimedWorld } from "./atomic_world.ts";
-import { drawWeather, type WeatherName, WEATHERS } from "./atomic_fault_mix.ts";
+import { drawFaultMix, FAULT_MIXES, type FaultMixName } from "./atomic_fault_mix.ts";
 
-const NAMES = Object.keys(WEATHERS) as WeatherName[];
+const NAMES = Object.keys(FAULT_MIXES) as FaultMixName[];
 const HISTORIES = Number(Deno.env.get("MODEL_HISTORIES") ?? 6 * NAMES.length);
 const FIRST_SEED = Number(Deno.env.get("MODEL_SEED") ?? 1);
-/** If a change of the product or of the model spoils the seed of a planted bug, so many other seeds are tried. */
+/**
+ * How many other seeds are tried if a planted bug's recorded seed no longer exposes it, which can happen after an edit
+ * to the product or the model. If none of them exposes the bug, the test fails.
+ */
 const OTHER_SEEDS = 3_000;
 
-/** A model in which one of these never happens proves too little. */
+/** Each of these events must occur in at least one history. Otherwise the test fails, because it covers too little. */
 const EVENTS = [
   ...["ok", "failed", "unknown"].map((outcome) => `calls: ${outcome}`),
   ...["crash", "store", "leader", "pause", "cut", "wipe"].map((fault) => `faults: ${fault}`),
@@ -48,11 +54,11 @@ const EVENTS = [
 Deno.test("atomic calls are linearizable, and neither a failed write nor a read undoes an acknowledged one", () => {
   const total: Record<string, number> = {};
   for (let n = 0; n < HISTORIES; n++) {
-    const [weather, seed] = [NAMES[n % NAMES.length]!, FIRST_SEED + Math.floor(n / NAMES.length)];
-    const { violation, calls, counts } = playHistory(weather, seed);
+    const [faultMix, seed] = [NAMES[n % NAMES.length]!, FIRST_SEED + Math.floor(n / NAMES.length)];
+    const { violation, calls, counts } = playHistory(faultMix, seed);
     if (violation !== null) {
       const lines = calls.filter(({ outcome }) => outcome !== "failed").map((call) => JSON.stringify(call));
-      fail([`${violation.message} (weather ${weather}, seed ${seed})`, ...lines].join("\n"));
+      fail([`${violation.message} (fault mix ${faultMix}, seed ${seed})`, ...lines].join("\n"));
     }
     for (const [event, count] of Object.entries(counts)) total[event] = (total[event] ?? 0) + count;
   }
@@ -65,22 +71,22 @@ Deno.test("atomic calls are linearizable, and neither a failed write nor a read 
   );
 });
 
-for (const { title, weather, seed, rule = "not linearizable", plant } of MODEL_BUGS) {
+for (const { title, faultMix, seed, rule = "not linearizable", plant } of MODEL_BUGS) {
   testWithSubstitutes(`planted bug is caught: ${title}`, () => {
     plant();
-    const isCaught = (seed: number) => playHistory(weather, seed).violation?.rule === rule;
+    const isCaught = (seed: number) => playHistory(faultMix, seed).violation?.rule === rule;
     const found = [seed, ...Array(OTHER_SEEDS).keys()].find(isCaught);
     assert(found !== undefined, `no history breaks the rule "${rule}"`);
     // deno-lint-ignore no-console
     if (found !== seed) console.log(`the seed of "${title}" should now be ${found}`);
     removeSubstitutes();
-    assertEquals(playHistory(weather, found).violation, null);
+    assertEquals(playHistory(faultMix, found).violation, null);
   });
 }
 
 Deno.test("after a move from five owners to three, two timely copies do not make a change final", () => {
   const random = new SimulatedRandom("1");
-  const { nodes } = new AtomicCluster(new TimedWorld(random, drawWeather("resizes", random)));
+  const { nodes } = new AtomicCluster(new TimedWorld(random, drawFaultMix("resizes", random)));
   const [a, b, c, d, e] = nodes.map(({ store }) => store);
   const enter = (ring: ModelRing) => nodes.forEach((node) => node.ring = ring);
   const takeTerm = (leader: ModelStore, ...followers: ModelStore[]) => {
@@ -93,7 +99,8 @@ Deno.test("after a move from five owners to three, two timely copies do not make
   const doomed = change(null, "doomed", { term: takeTerm(a!, b!, c!) });
   for (const store of [a, b]) store!.merge(0, doomed);
   enter({ epoch: 2, owners: [0, 1, 2, 3, 4], others: [0, 1, 2], phase: "copying" });
-  // The next leader reads C, D and E. It creates its change after the copying, and reaches only C.
+  // The next leader, node E, reads from C, D and E, and so misses the change "doomed". It creates its own change after
+  // the move has copied the data, and that change reaches only C.
   const term = takeTerm(e!, b!, c!, d!);
   for (const store of [a, b, c]) {
     for (const source of [a, b, c, d, e]) store!.copyFrom(source!.memory);

@@ -1,4 +1,7 @@
-/** The replica store of `atomic_model.ts`. It mirrors `terms.ts` and `version_creator.ts` in `actors/replica_store`. */
+/**
+ * A node's simulated storage in `atomic_model.ts`. It mirrors `terms.ts` and `version_creator.ts` in
+ * `actors/replica_store`.
+ */
 
 import type { CreatedChange } from "../../actors/dynamo/atomic/batch.ts";
 import { type ChangeDraft, createChange, needsRead } from "../../actors/dynamo/atomic/draft.ts";
@@ -25,12 +28,15 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { FOREVER, type ModelStart, msOf, TICKS, type TimedWorld } from "./atomic_world.ts";
 import { ModelViolation } from "./scheduler.ts";
 
-/** The objects of the partition: those of the keys 0 and 1, and the term. */
+/** The stored objects of the partition, by index: the keys 0 and 1, and then the leader's term (`TERM_KEY`). */
 export type ModelRecords = readonly (StoredObject | null)[];
 export const TERM_KEY = 2;
 export const NO_RECORDS: ModelRecords = [null, null, null];
 
-/** The owners of the partition. While it moves, `others` are the future owners, and then the former ones. */
+/**
+ * The owners of the partition. During a move, `others` lists the future owners in the phase `copying`, and the former
+ * owners in the phase `settling`.
+ */
 export interface ModelRing {
   readonly epoch: number;
   readonly owners: readonly number[];
@@ -58,7 +64,7 @@ export function isSameObject(a: StoredObject | null, b: StoredObject | null): bo
 
 const dotOf = ({ dot }: { readonly dot: Dot }) => dot;
 
-/** Merges two objects, of which each may be missing. Returns `a` itself if `b` adds nothing. */
+/** Merges two objects, either of which may be null. Returns `a` itself if `b` adds nothing. */
 export function mergeAny(a: StoredObject | null, b: StoredObject | null): StoredObject | null {
   if (a === null || b === null) return a ?? b;
   const merged = merge(a, b);
@@ -69,19 +75,20 @@ export class ModelStore {
   start: ModelStart;
   memory = NO_RECORDS;
   disk = NO_RECORDS;
-  /** An older state of the disk. */
+  /** An older snapshot of the disk, which {@link loseDisk} may restore. */
   backup = NO_RECORDS;
   /** Whether the copy may lack acknowledged writes, because the disk was lost or the node is a new owner. */
   isIncomplete = false;
-  /** The term that `memory` holds. */
+  /** The leader's term, decoded from `memory[TERM_KEY]`. */
   term: Term = termOf(null);
-  /** The objects of the key 0 after each version that this store has created. */
+  /** Every object that this store has created for key 0. The checker uses them as inputs to test `merge`. */
   readonly created: StoredObject[] = [];
   /** How far the node's clocks are from the true time, in ticks. */
   readonly skew: number;
   readonly #dots: Dots;
   /**
-   * The records whose last change came late. Each record is an object of its own, so the mark follows it to the disk.
+   * The records marked as "late": their last atomic change may have arrived after this store learned of a later term.
+   * Each stored record is a distinct JavaScript object, so the mark stays with it when it is synced to `disk`.
    */
   readonly #late = new WeakSet<StoredObject>();
   #syncedAt = 0;
@@ -95,7 +102,7 @@ export class ModelStore {
     this.#dots = new Dots(() => newWriterId(world.random));
   }
 
-  /** Starts again from `disk`, with a new writer id. Records that were not synced are lost. */
+  /** Restarts the store from `disk`, with a new writer id. Records that were not synced are lost. */
   restart(disk = this.disk): void {
     this.start.isOver = true;
     this.start = { isOver: false, process: this.node };
@@ -104,31 +111,37 @@ export class ModelStore {
     this.#dots.renew();
   }
 
-  /** Replaces the disk by an empty or an older one. The node notices that. */
+  /** Replaces the disk with an empty disk or an old backup. The node detects this, and marks its copy as incomplete. */
   loseDisk(): void {
     this.isIncomplete = true;
     this.restart(this.world.sealed === 0 && this.world.random.chance(0.5) ? this.backup : NO_RECORDS);
   }
 
-  /** Whether the store takes a request that was sent under this ring, with an object that was read in this round. */
+  /**
+   * Whether the store accepts a request. The sender's ring `epoch` must not be outdated, the object must not have been
+   * read before the last tombstone collection (`gcRound`), and this node must be an old or new owner.
+   */
   accepts(epoch: number, gcRound = Infinity): boolean {
     const { id, ring } = this.node;
     return epoch >= ring.epoch && gcRound >= this.world.sealed &&
       (ring.owners.includes(id) || ring.others.includes(id));
   }
 
-  /** Whether the store names its term in an acknowledgement. */
+  /**
+   * Whether the store may report its term in responses. A store that lost data may have forgotten a term, so it reports
+   * none. A future owner that is still copying the partition may report its term.
+   */
   remembersTerm(): boolean {
     const { id, ring } = this.node;
     return !this.isIncomplete || ring.phase === "copying" && !ring.owners.includes(id);
   }
 
-  /** Whether the store has created its term since its last start. */
+  /** Whether the current term was created by this store since its last restart. */
   ownsTerm(): boolean {
     return isTermOf(this.term, this.#dots.writerId);
   }
 
-  /** Whether the copy is complete, and the partition does not move. */
+  /** Whether this store's copy is complete and the partition is not being moved. */
   isAtRest(): boolean {
     return !this.isIncomplete && this.node.ring.phase === "rest";
   }
@@ -158,7 +171,7 @@ export class ModelStore {
   /** Calls `then` when everything that is in memory now is on the disk. */
   sync(then: () => void): void {
     const { world, memory, start } = this;
-    this.#syncedAt = Math.max(this.#syncedAt, world.now + world.random.integer(world.weather.syncs));
+    this.#syncedAt = Math.max(this.#syncedAt, world.now + world.random.integer(world.faultMix.syncs));
     world.after(this.#syncedAt - world.now, FOREVER, () => {
       if (!start.isOver) this.disk = memory;
       world.within(start, then);
@@ -216,14 +229,15 @@ export class ModelStore {
       throw new ModelViolation("a store refuses its own version", created.message);
     }
     this.#dots.issued++;
-    const object = decodeObject(encodeObject(created.object)); // so that a field which the codec loses is missed
+    // Encode and decode the object, so that the model notices if the codec drops a field.
+    const object = decodeObject(encodeObject(created.object));
     this.hold(key, object);
     if (key === 0) this.created.push(object);
     return { ok: true, object, dot: created.dot, gcRound: this.world.announced };
   }
 
   #wallMs(): number {
-    const { now, weather: { resolution } } = this.world;
+    const { now, faultMix: { resolution } } = this.world;
     return msOf(Math.floor((now + this.skew) / resolution) * resolution);
   }
 }

@@ -1,8 +1,10 @@
 /**
- * Three replicas of one key, with R = W = 2. The retry model builds its calls from the steps of this file.
+ * The cluster of `retry_model.ts`: three replicas of one key, with read and write quorums of two. The model builds its
+ * calls from the steps in this file.
  *
- * Every version that was created may reach every replica at any later time, as a late message or a hint does. Any
- * replica may merge the object of another one, as in read repair and anti-entropy. One member at a time may be away.
+ * Every version that was created may reach any replica at any later time, like a delayed message or a hinted handoff.
+ * Any replica may merge another replica's object, as in read repair and anti-entropy. At most one node is down at a
+ * time.
  */
 
 import { encodeObject } from "../../actors/dynamo/object/codec.ts";
@@ -25,7 +27,10 @@ export type ModelNode = typeof NODES[number];
 const NOTHING: StoredObject = { vector: [], siblings: [] };
 const actorOf = (node: ModelNode) => STORE_PREFIX + `${NODES.indexOf(node)}`.repeat(30);
 
-/** The speeds of the steps that this file offers besides the usual ones. */
+/**
+ * The relative frequencies of background events, keyed by the first word of the step: a delayed write arrives, a
+ * replica is repaired, a node goes down, the node comes back, and a replication times out.
+ */
 export const BACKGROUND_SPEEDS = { reaches: 0.02, repairs: 0.003, removes: 0.03, ends: 0.05, times: 0.05 };
 
 /** The replicas, and the messages between them. */
@@ -37,9 +42,9 @@ export class ModelCluster {
   readonly #issued = { x: 0, y: 0, z: 0 };
   /** All objects that a replica has ever held. */
   readonly #reached: StoredObject[] = [NOTHING];
-  /** The merge of all versions. The replicas hold it once every message has arrived. */
+  /** The merge of all versions ever created, which every replica will hold once all messages have arrived. */
   #healed = NOTHING;
-  /** The result of {@link views}; null if a replica has changed since. */
+  /** The cached result of {@link views}. It is reset to null whenever a replica changes. */
   #views: Map<string, StoredObject> | null = null;
 
   constructor(
@@ -54,7 +59,7 @@ export class ModelCluster {
     world.spawn("anti-entropy", this.#repairs());
   }
 
-  /** The nodes that are not away, without those in `except`. */
+  /** The nodes that are up, excluding those in `except`. */
   present(...except: ModelNode[]): ModelNode[] {
     return NODES.filter((node) => node !== this.#away && !except.includes(node));
   }
@@ -67,7 +72,10 @@ export class ModelCluster {
     return this.product.merge(found, this.held[second]);
   }
 
-  /** Fetches the object of another replica if `node` lacks versions of the context. It may still lack some then. */
+  /**
+   * If `node` lacks versions that the write's context refers to, merges another replica's object into its own. That
+   * replica may lack them too, so `node` is not guaranteed to have them afterwards.
+   */
   *catchUp(node: ModelNode, context: VersionVector): ModelProcess {
     if (descends(this.held[node].vector, context)) return;
     const other = yield* choose(`fetches for ${node} from`, () => this.present(node));
@@ -95,7 +103,7 @@ export class ModelCluster {
     return object;
   }
 
-  /** Stores the object that `creator` has created at a second replica. Returns false after a timeout. */
+  /** Replicates a new object from `creator` to a second replica. Returns false if the replication times out. */
   *replicate(creator: ModelNode, object: StoredObject): ModelProcess<boolean> {
     const step = yield () => [...this.present(creator).map((node) => `replicates to ${node}`), "times out"];
     if (step === "times out") return false;
@@ -103,13 +111,13 @@ export class ModelCluster {
     return true;
   }
 
-  /** Returns what a reader of this object gets. */
+  /** Returns what a client would see if a read returned this object. */
   show(object: StoredObject): RetryRead {
     const { values } = shownValues(object, () => this.world.nowMs);
     return { values, hasTombstone: object.siblings.some(({ tombstone }) => tombstone) };
   }
 
-  /** The objects that a read could get: from each majority now, and after all messages have arrived. */
+  /** Every object that a read could return: from each pair of replicas now, and after all messages have arrived. */
   views(): ReadonlyMap<string, StoredObject> {
     const { held: { x, y, z }, product: { merge } } = this;
     return this.#views ??= new Map([
@@ -131,7 +139,10 @@ export class ModelCluster {
     this.#hold(node, this.product.merge(this.held[node], object));
   }
 
-  /** Gives a replica a new object. Checks the laws of merge with the other replicas, and with older objects. */
+  /**
+   * Replaces a replica's object. Also runs {@link checkLaws} on the objects of the three replicas, and on the new
+   * object with two older objects.
+   */
   #hold(node: ModelNode, object: StoredObject): void {
     this.held[node] = object;
     this.#views = null;
@@ -167,7 +178,10 @@ export class ModelCluster {
   }
 }
 
-/** Checks that merge is a join on three objects. Replicas compare encodings, so the encodings must be equal. */
+/**
+ * Checks on three objects that `merge` is commutative, associative and idempotent. The results must be equal byte for
+ * byte, because replicas compare encoded objects.
+ */
 function checkLaws({ merge }: Product, a: StoredObject, b: StoredObject, c: StoredObject): void {
   const expect = (law: string, left: StoredObject, right: StoredObject) => {
     if (equalBytes(encodeObject(left), encodeObject(right))) return;
@@ -179,7 +193,7 @@ function checkLaws({ merge }: Product, a: StoredObject, b: StoredObject, c: Stor
   expect("idempotent", merge(both, { ...both }), both); // a copy, because merge has a shortcut for the same object
 }
 
-/** Returns an object as text, such as `{A@x1 wallMs=1000000 | x1}`: the siblings with their dots, then the clock. */
+/** Formats an object, such as `{A@x1 wallMs=1000000 | x1}`: the siblings with their dots, then the version vector. */
 function textOf({ siblings, vector }: StoredObject): string {
   const dotText = ({ writerId, counter }: Dot) =>
     (NODES.find((node) => actorOf(node) === writerId) ??

@@ -1,6 +1,8 @@
 /**
- * A table of bad days. Each row has a layout, a first change, its progress, perhaps a cancel, the machine that is then
- * lost, and one of the manual's two remedies.
+ * Checks that an operator can recover from the loss of a machine during a membership change. The main test tries every
+ * combination of a cluster layout, a first change, how far that change has progressed, whether it is cancelled, which
+ * machine is then lost, and the manual's two remedies (force-remove and replace). The other tests check when the
+ * commands warn or ask for confirmation.
  */
 
 import { selectReplaced } from "../../actors/admin_rules/member_names.ts";
@@ -14,7 +16,10 @@ import { assert, assertEquals, assertMatch } from "../../storage/util/testing/as
 import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
 import { CommandWorld, PARTITIONS } from "./command_world.ts";
 
-/** Each layout, and whether its machines are zones. */
+/**
+ * The cluster layouts. A key has one letter per node, which names the node's machine. Its value says whether each
+ * machine is configured as a separate zone.
+ */
 const LAYOUTS = { abc: true, abcd: false, abcde: false, aabbcc: true, aaabbbccc: true, aabbccdd: true };
 
 const FIRST_CHANGES: Record<string, (world: CommandWorld) => unknown> = {
@@ -69,7 +74,10 @@ const REMEDIES: Record<string, (world: CommandWorld) => Promise<unknown>> = {
   },
 };
 
-/** Repeats a remedy while it has an effect. Returns whether the cluster comes to rest without a lost member. */
+/**
+ * Repeats a remedy for as long as it changes the ring. Returns whether the cluster ends up with no lost members and no
+ * membership change in progress.
+ */
 async function applyRemedy(world: CommandWorld, remedy: string): Promise<boolean> {
   for (let round = 0; round < 8; round++) {
     await world.drive();
@@ -81,7 +89,10 @@ async function applyRemedy(world: CommandWorld, remedy: string): Promise<boolean
   return false;
 }
 
-/** Yields each situation that can occur in a layout, just after the loss. */
+/**
+ * Yields a cluster for every possible combination of first change, progress, cancellation and lost machine, in its
+ * state just after the machine is lost.
+ */
 async function* situationsOf(layout: string, hasZones: boolean) {
   for (const [first, begin] of Object.entries(FIRST_CHANGES)) {
     for (const [progress, { limit, votes }] of Object.entries(PROGRESS)) {

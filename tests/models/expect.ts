@@ -1,4 +1,7 @@
-/** Assertions for the tests of the models. `MODEL_RUNS=20000 deno test -A tests/models` searches for longer. */
+/**
+ * Assertions for the tests of the models that run on `scheduler.ts`. To try more schedules, run `MODEL_RUNS=20000 deno
+ * test -A tests/models`.
+ */
 
 import { assert, fail } from "../../storage/util/testing/assert.ts";
 import { type Counterexample, type Model, report, search } from "./scheduler.ts";
@@ -8,7 +11,7 @@ export const RUNS = Number(Deno.env.get("MODEL_RUNS") ?? 500);
 /** The search for a planted bug ends at the first counterexample, or after this many schedules. */
 const PLANTED_RUNS = 10_000;
 
-/** Fails with the schedule if there is a counterexample. */
+/** Fails the test if a counterexample was found, and prints its schedule. */
 export function expectNone(found: Counterexample | null): void {
   if (found !== null) fail(report(found));
 }

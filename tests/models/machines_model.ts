@@ -1,6 +1,7 @@
 /**
- * A model of one sloppy write on machines with several nodes, from its replication until its last hint is delivered.
- * The replication, the choice of fallbacks and the handoff are the product's. Stores are sets. Faults are random.
+ * A model of one sloppy-quorum write in a cluster whose machines each run several nodes. It checks that an acknowledged
+ * write stays on at least two machines until its last hint is delivered. Replication, the choice of fallback nodes and
+ * hinted handoff are the product's code. Storage is modelled by sets, and faults are random.
  *
  * @module
  */
@@ -27,12 +28,15 @@ export class MachinesModel {
   readonly #nodes: readonly NodeId[];
   readonly #owners: readonly NodeId[];
   readonly #stored = new Set<NodeId>();
-  /** The targets of each node's hints. */
+  /** For each node, the owners for which it holds a hint (a copy of the write that it must deliver later). */
   readonly #hints: ReadonlyMap<NodeId, Set<NodeId>>;
   #ring: Ring;
   #draws = 0;
 
-  /** Any three nodes on at least two machines own the partition. Sometimes it moves. The zones say nothing. */
+  /**
+   * Builds a random cluster in which three nodes, on at least two machines, own the partition. In a quarter of the
+   * runs, the partition is being moved. Machines are identified by address only, not by zone.
+   */
   constructor(readonly seed: number) {
     const more = Array.from({ length: 2 + this.#draw(8) }, () => "abcde"[this.#draw(2 + seed % 4)]!);
     this.#nodes = ["a", "b", ...more].map((host, index) => host + index);
@@ -44,7 +48,10 @@ export class MachinesModel {
     this.#owners = new PreferenceList(this.#ring, 0, "").recipients;
   }
 
-  /** Returns whether the write was acknowledged as sloppy. Throws if a rule is broken. */
+  /**
+   * Performs the write, and then delivers its hints. Returns whether the write was acknowledged by a sloppy quorum.
+   * Throws if an invariant is violated.
+   */
   async play(): Promise<boolean> {
     if (!this.#write()) return false;
     this.#checkCopies("the write is acknowledged");
@@ -104,7 +111,7 @@ export class MachinesModel {
     return isAcknowledged && replication.quorum.isSloppy;
   }
 
-  /** All living nodes deliver their hints at once. The `full` nodes refuse to store anything. */
+  /** Makes all nodes that are up deliver their hints concurrently. The nodes in `full` reject every write. */
   async #handOff(dead: readonly NodeId[], full: readonly NodeId[]): Promise<void> {
     const living = this.#nodes.filter((node) => !dead.includes(node));
     await Promise.all(living.map((node) => {

@@ -1,3 +1,8 @@
+/**
+ * Runs `machines_model.ts` with many seeds, to check that no single machine ever holds all copies of an acknowledged
+ * sloppy-quorum write. Two planted bugs show that the model detects violations.
+ */
+
 import * as machinesModule from "../../actors/dynamo/ring/machines.ts";
 import * as handoffModule from "../../actors/repair/handoff.ts";
 import { assert, assertRejects } from "../../storage/util/testing/assert.ts";

@@ -1,8 +1,9 @@
 /**
- * A model of membership changes with several members. It runs the product's plans and steps on members that hold sets
- * of writes. Each write reaches as few members as its quorums allow, and members copy and report in any order.
+ * A model of membership changes that add or remove several members at once. It runs the product's code for planning and
+ * advancing a change, and models each member's data as a set of writes. Each write reaches only as many members as its
+ * quorums require, and members copy partitions and report their progress in any order.
  *
- * All members use the same ring here. The test checks separately that the quorums of successive rings overlap.
+ * All members always have the same ring here. The test checks separately that the quorums of successive rings overlap.
  */
 
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
@@ -28,7 +29,7 @@ import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 
 const PARTITIONS = 8, QUORUM = 2, STEPS = 150;
 
-/** Draws a change of up to three members. The plan may refuse it. */
+/** Returns a random membership change that names up to three members. It may be invalid, so `plan` may reject it. */
 export function drawChange(random: SimulatedRandom, ring: Ring, newcomer: Member): MembershipChange {
   const drawMember = () => ring.members[random.integer(ring.members.length)]!;
   const ids = Array.from({ length: 1 + random.integer(3) }, () => drawMember().id);
@@ -56,15 +57,15 @@ type ModelWrite = { readonly partition: number; readonly holders: Set<NodeId> };
 
 export class MovesModel {
   ring: Ring;
-  /** The kinds of changes with several members that have occurred. */
+  /** The kinds of membership change that have added or removed several members at once in this run. */
   readonly seen = new Set<string>();
   readonly #random: SimulatedRandom;
   #writes: ModelWrite[] = [];
   /** The members that have hints, each of which may be the only copy of a write. */
   readonly #hintHolders = new Set<NodeId>();
-  /** The copies that were made, each as `since partition member`. */
+  /** The partition copies that members have completed, as strings "<change's `since`> <partition> <member id>". */
   readonly #copies = new Set<string>();
-  /** The partitions that have switched, each as `since partition`. */
+  /** The partitions that have switched to their new owners, as strings "<change's `since`> <partition>". */
   readonly #switched = new Set<string>();
   #created = 0;
 
@@ -82,7 +83,7 @@ export class MovesModel {
     }
   }
 
-  /** Plays a history. Throws at the first broken promise. */
+  /** Runs one random history of writes and membership changes. Throws as soon as an invariant is violated. */
   run(): void {
     for (let step = 0; step < STEPS; step++) {
       this.#write();
@@ -137,7 +138,10 @@ export class MovesModel {
     this.#adopt(begun);
   }
 
-  /** Lets some members copy partitions and hand over hints, and returns the reports of most. */
+  /**
+   * Lets random members copy partitions and deliver their hints, and returns their progress reports. Each member
+   * occasionally does nothing and sends no report.
+   */
   #work(): Map<NodeId, MoveReport> {
     const { ring } = this, { since, moves } = ring.change!;
     const reports = new Map<NodeId, MoveReport>();
@@ -180,21 +184,21 @@ export class MovesModel {
     for (const { partition, phase } of next.change?.moves ?? []) {
       const name = `${next.change!.since} ${partition}`;
       if (phase === "settling") this.#switched.add(name);
-      else if (ownersOf(before, partition).phase === "settling") this.#switched.delete(name); // it has gone back
+      else if (ownersOf(before, partition).phase === "settling") this.#switched.delete(name); // the move was reverted
       else assert(!this.#switched.has(name), "a partition moves twice in one change");
     }
     this.#writes = this.#writes.filter((write) => !this.#isGivenUp(write, before));
     for (const { partition, holders } of this.#writes) {
       const { owners } = ownersOf(next, partition);
       for (const id of holders) if (mayDrop(next, partition, id)) holders.delete(id);
-      // A lost owner answers no read, so it cannot hide the write.
+      // Count a permanently lost owner as having the write: it answers no reads, so it cannot make a read miss it.
       for (const { id } of owners) if (isGone(next, id)) holders.add(id);
       const lacking = owners.filter(({ id }) => !holders.has(id));
       assert(lacking.length < Math.min(QUORUM, owners.length), "a read can miss an acknowledged write");
     }
   }
 
-  /** Whether the operator has just given up the last owners that have a write. */
+  /** Whether all owners that had this write have now been declared permanently lost, so that it cannot survive. */
   #isGivenUp({ partition, holders }: ModelWrite, before: Ring): boolean {
     const having = ownersOf(before, partition).owners.filter(({ id }) => holders.has(id));
     return having.every(({ id }) => isGone(this.ring, id));

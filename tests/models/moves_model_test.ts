@@ -1,3 +1,8 @@
+/**
+ * Runs `moves_model.ts` with many seeds, to check that membership changes lose no acknowledged write. Two planted bugs
+ * show that the model detects violations.
+ */
+
 import * as moves from "../../actors/dynamo/ring/moves.ts";
 import { assertQuorumsOverlap } from "../../actors/dynamo/ring/testing/rings.ts";
 import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
@@ -6,7 +11,7 @@ import { MovesModel } from "./moves_model.ts";
 
 const RUNS = Number(Deno.env.get("MODEL_RUNS") ?? 300);
 
-/** Returns the kinds of changes that had several members. */
+/** Runs the model with every seed. Returns the kinds of change that added or removed several members at once. */
 function play(): string[] {
   const seen = new Set<string>();
   for (let seed = 0; seed < RUNS; seed++) {

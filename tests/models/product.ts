@@ -1,17 +1,23 @@
-/** The functions of the product that the retry model drives. A test plants a bug by replacing one of them. */
+/** The product's functions that `retry_model.ts` calls. A test plants a bug by replacing one of them. */
 
 import { merge } from "../../actors/dynamo/object/merge.ts";
 import { createVersion } from "../../actors/dynamo/object/object.ts";
 
-/** The real functions. The last three are single conditions in larger ones, so they are repeated here. */
+/**
+ * `merge` and `createVersion` are the product's own functions. The other three are copies of single expressions that
+ * the product has inside larger functions, where they cannot be imported.
+ */
 export const PRODUCT = {
   merge,
   createVersion,
   /** Whether a store refuses an attempt because its lease has ended (`version_creator.ts`). */
   isLate: (nowMs: number, createBy: number): boolean => nowMs >= createBy,
-  /** Returns the answer that a sender accepts, from the answers to its attempts (`quorum/attempts.ts`). */
+  /**
+   * Given the responses to all attempts of a write, returns the only one that the sender may accept: the response to
+   * its latest attempt (`quorum/attempts.ts`).
+   */
   answerOf: <T>(answers: readonly (T | undefined)[]): T | undefined => answers.at(-1),
-  /** Whether the result of an update says `sloppy` (`retrier.ts`). */
+  /** An update reports `sloppy` if its read or its write lacked a strict quorum (`net/client/retrier.ts`). */
   saysSloppy: (isReadSloppy: boolean, isWriteSloppy: boolean): boolean => isReadSloppy || isWriteSloppy,
 };
 

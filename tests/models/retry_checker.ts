@@ -1,28 +1,37 @@
-/** The rules of `retry_model.ts`. The checker knows only what clients have asked, were told, and can read. */
+/**
+ * The invariants of `retry_model.ts`. The checker uses only what clients can observe: their requests, the responses,
+ * and the results of reads.
+ */
 
 import type { Shown } from "../../actors/dynamo/object/conflicts.ts";
 import { ModelViolation } from "./scheduler.ts";
 import { namesIn } from "./values.ts";
 
-/** `put` has no context. `update` is a get, and a put with its context. `delete` has no context, like `set`. */
+/**
+ * The kinds of write. `put` sends no causal context, so it replaces nothing. `update` is a get followed by a put with
+ * the context that the get returned. `set` and `delete` overwrite whatever the key holds.
+ */
 export const KINDS = ["set", "delete", "put", "update"] as const;
 
 /** How far the wall clock of a node may be from the true time. */
 export const SKEW_MS = 300;
 
-/** One call of a client. Its times are step numbers. */
+/** One call of a client. `beganAt` and `endedAt` are step numbers of the scheduler. */
 export interface RetryCall {
   readonly name: string;
   readonly kind: typeof KINDS[number];
   readonly beganAt: number;
   /** When the call returned, with a success or a failure. Infinity while it is under way. */
   endedAt: number;
-  /** The true times of `beganAt` and `endedAt`. */
+  /** The simulated times at which the call began and ended, without any clock error. */
   readonly beganMs: number;
   endedMs: number;
-  /** `sloppy` is a success that may have left older values of `put` as siblings. */
+  /** `sloppy` means success without a strict read quorum, so older values of `put` may remain as siblings. */
   outcome: "ok" | "sloppy" | "unknown";
-  /** The calls that the get of an update has shown. A delete that is shown has no name, so it stands for all. */
+  /**
+   * For an update, the calls whose values its get returned. A tombstone does not show which call wrote it, so if the
+   * get found one, all deletes that had begun are listed.
+   */
   saw: readonly string[];
 }
 
@@ -34,7 +43,12 @@ export function isBlind({ kind }: RetryCall): boolean {
 /** The values that a reader gets, and whether the object also holds a tombstone. */
 export type RetryRead = Pick<Shown, "values"> & { readonly hasTombstone: boolean };
 
-/** Checks the result of a read that happens now. @throws {ModelViolation} */
+/**
+ * Checks that a read could correctly return these values now, given the calls so far. `where` names the replicas that
+ * were read.
+ *
+ * @throws {ModelViolation} if a rule is broken
+ */
 export function checkRead(
   calls: readonly RetryCall[],
   { values, hasTombstone }: RetryRead,
@@ -56,7 +70,8 @@ export function checkRead(
         `a read of ${where} shows [${names}], not ${call.name}`,
       );
     }
-    // This is the one allowance for a re-sent write: only calls that began after it had returned must replace it.
+    // A retried write may take effect more than once while its call is running. So its value must be replaced only by
+    // calls that began after that call returned.
     const later = calls.find((by) => by.outcome === "ok" && by.kind !== "put" && by.beganAt > call.endedAt);
     if (later !== undefined && names.includes(call.name)) {
       throw new ModelViolation(
@@ -67,7 +82,10 @@ export function checkRead(
   }
 }
 
-/** Whether `call` is shown, or a chain of calls that may have replaced each other leads from it to a shown call. */
+/**
+ * Whether a read is consistent with the write `call`: either the read returned its value, or a chain of writes, each of
+ * which may have replaced the previous one, leads from `call` to a write whose value the read returned.
+ */
 function isExplained(call: RetryCall, shown: readonly RetryCall[], calls: readonly RetryCall[]): boolean {
   const heirs = new Set([call]);
   for (const heir of heirs) { // the loop also visits the calls that it adds
@@ -80,7 +98,10 @@ function isExplained(call: RetryCall, shown: readonly RetryCall[], calls: readon
   return false;
 }
 
-/** The clocks order two overwrites if the later one may have missed the earlier one. */
+/**
+ * Whether an earlier overwrite may beat a later one because of clock skew. Timestamps decide between the two only if
+ * the later write's read may have missed the earlier write.
+ */
 function mayWinByClock(earlier: RetryCall, later: RetryCall): boolean {
   return isBlind(earlier) && isBlind(later) && (earlier.outcome === "unknown" || later.outcome !== "ok") &&
     earlier.endedMs + 2 * SKEW_MS >= later.beganMs;

@@ -1,9 +1,10 @@
 /**
- * A model of writes that are re-sent (`actors/dynamo/quorum/attempts.ts` explains the rules).
+ * A model of writes that are retried (`actors/dynamo/quorum/attempts.ts` explains the rules).
  *
- * A client sends its write to a coordinator, which forwards it to a replica. Both may re-send. The processes are named
- * after their path: "A" is a client, "A.2" is the coordinator of its second attempt, and "A.2.1" is the replica that
- * gets the first attempt of this coordinator. An owner that coordinates a write forwards it to itself.
+ * A client sends its write to a coordinator, which forwards it to a replica. Both the client and the coordinator may
+ * retry. Processes are named after the request's path: "A" is a client, "A.2" is the coordinator of its second attempt,
+ * and "A.2.1" is the replica that receives that coordinator's first attempt. A coordinator that is itself a replica is
+ * modelled as forwarding the write to itself.
  */
 
 import { Attempts, CLIENT_STRIDE, NODE_STRIDE } from "../../actors/dynamo/quorum/attempts.ts";
@@ -16,7 +17,7 @@ import { choose, type Model, type ModelProcess } from "./scheduler.ts";
 import { NAMES, namesIn, requestIdOf, valueOf } from "./values.ts";
 
 const CLIENTS = 4;
-/** The most attempts of one sender. */
+/** A client or coordinator gives up on a write after this many attempts. */
 const ATTEMPTS = 3;
 const TICK_MS = 100;
 const NODE_LEASE_MS = TICK_MS;
@@ -28,14 +29,17 @@ interface Request {
   /** The name of the process that receives the request. */
   readonly name: string;
   readonly attempt: number;
-  /** The end of the lease. Infinity for a write that needs none. */
+  /** The end of the attempt's lease: from then on, no replica may apply it. Infinity if the write needs no lease. */
   readonly createBy: number;
   readonly context: VersionVector;
-  /** For an overwrite: the latest time that its read has found. */
+  /** For a `set` or `delete`: the newest timestamp among the versions that its coordinator read before writing. */
   readonly afterMs?: number;
 }
 
-/** `sloppy` is a success after a read of fewer than R replicas. `refused` has certainly created no version. */
+/**
+ * The response to an attempt. `sloppy` is a success whose preceding read reached fewer replicas than a quorum.
+ * `refused` means that definitely no version was created, and `in doubt` that one may have been.
+ */
 type Answer = "ok" | "sloppy" | "refused" | "in doubt";
 
 /** Returns the model, with the real functions or with a planted bug. */
@@ -72,7 +76,7 @@ function* time({ world }: ModelCluster): ModelProcess {
   }
 }
 
-/** Makes one call, and records what the client has asked and was told. */
+/** A client process, which makes one random call and records its request and outcome for the checker. */
 function* client(cluster: ModelCluster, calls: RetryCall[], name: string): ModelProcess {
   const { world } = cluster;
   const kind = yield* choose("begins", () => KINDS);
@@ -103,7 +107,10 @@ function* client(cluster: ModelCluster, calls: RetryCall[], name: string): Model
   }
 }
 
-/** Reads once if the write needs that, and then forwards every attempt with the same context (`plain/put.ts`). */
+/**
+ * A coordinator process, which forwards a write to a replica (`plain/put.ts`). For a `set` or `delete`, it first reads
+ * the key's context once, and sends that same context with every attempt.
+ */
 function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Answer> {
   if (!isBlind(request.call)) return yield* send(cluster, request, NODE_STRIDE, NODE_LEASE_MS, replica);
   const isShort = (yield () => ["asks a majority", "skips a silent replica"]) !== "asks a majority";
@@ -120,7 +127,7 @@ function* coordinator(cluster: ModelCluster, request: Request): ModelProcess<Ans
   return answer === "ok" && isShort ? "sloppy" : answer;
 }
 
-/** Creates the version if the lease still runs, and stores it at a second replica. */
+/** A replica process, which creates the version unless the lease has expired, and copies it to a second replica. */
 function* replica(
   cluster: ModelCluster,
   { call, name, attempt, createBy, context, afterMs }: Request,
@@ -153,7 +160,7 @@ function* send(
   const answers: (Answer | undefined)[] = [];
   const needsLease = isBlind(request.call);
   for (;;) {
-    // The lease of a coordinator's attempt ends within the lease that the coordinator has got.
+    // A coordinator's attempt must not outlive the lease that the coordinator itself received from the client.
     const createBy = needsLease ? Math.min(request.createBy, world.nowMs + leaseMs) : Infinity;
     const attempt = attempts.begin(needsLease ? createBy : -Infinity);
     const at = answers.push(undefined) - 1;

@@ -1,3 +1,8 @@
+/**
+ * Runs `retry_model.ts` under many schedules, to check that retrying a write never loses, duplicates or revives a
+ * value. Planted bugs show that the model detects violations.
+ */
+
 import { expectCaught, expectNone, RUNS } from "./expect.ts";
 import { PRODUCT, type Product } from "./product.ts";
 import { retryModel } from "./retry_model.ts";

@@ -1,22 +1,23 @@
 /**
- * Runs a small model through many schedules, and shrinks a schedule that breaks a rule.
+ * Runs a small model under many random schedules (orders of steps), and shrinks any schedule that violates an
+ * invariant.
  *
- * A model is a set of processes. A process is a generator that yields the steps which it could take next, and is
- * resumed with the step that the scheduler has chosen. Any offered step may happen next, much later, or never. So lost
+ * A model is a set of processes. A process is a generator that yields the steps that it could take next, and is resumed
+ * with the step that the scheduler has chosen. Any offered step may happen next, much later, or never, so lost
  * messages, reordering and pauses need no code of their own.
  *
- * Uniformly random schedules rarely meet a subtle fault, because most faults need one step that is very late. So each
- * run draws its own speed for each kind of step, and a process sometimes stalls before a step.
+ * Uniformly random schedules rarely expose a subtle bug, because most such bugs need one step to be delayed for very
+ * long. So each run picks a random speed for each kind of step, and a process sometimes stalls before a step.
  */
 
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 
 /** Lists the steps that a process can take now, such as "reads x". The first word is the kind of the step. */
 export type Offer = () => readonly string[];
-/** A process, or a part of one that returns `T`. */
+/** A process of a model, or a subroutine of a process that returns `T`. */
 export type ModelProcess<T = void> = Generator<Offer, T, string>;
 
-/** A broken rule. A model throws it from a step, or from its check. */
+/** The error for a violated invariant, which `rule` names. A model throws it from a step or from its `check`. */
 export class ModelViolation extends Error {
   constructor(readonly rule: string, detail: string) {
     super(`${rule}: ${detail}`);
@@ -25,7 +26,7 @@ export class ModelViolation extends Error {
 
 /** The processes and the time of one run. */
 export class ModelWorld {
-  /** The true time. Only the processes of the model advance it. */
+  /** The simulated time, without any node's clock error. It advances only when a process of the model changes it. */
   nowMs = 1_000_000;
   /** The number of steps so far. Checkers use it to tell which of two events came first. */
   step = 0;
@@ -71,7 +72,7 @@ export interface ModelStep {
 
 /** A system that the scheduler can run. */
 export interface Model {
-  /** The most steps of one run. */
+  /** A run ends after this many steps. */
   readonly steps: number;
   /** How often each kind of step is chosen, relative to the others. The default is 1. */
   readonly speeds: Readonly<Record<string, number>>;
@@ -112,11 +113,14 @@ function run(
   }
 }
 
-/** Before each of its steps, a process stalls with this probability. It is then slower by `STALLED_SPEED`. */
+/**
+ * The probability that a process stalls before a step. While it is stalled, its weight in the scheduler's random choice
+ * is multiplied by `STALLED_SPEED`.
+ */
 const STALL_RATE = 0.15;
 const STALLED_SPEED = 0.01;
 
-/** Runs the model through the adversarial schedule of this seed. */
+/** Runs the model under the random schedule that `seed` determines. Returns null if no rule is broken. */
 export function explore(model: Model, seed: number): Counterexample | null {
   const random = new SimulatedRandom(`${seed}/schedule`);
   const speeds = new Map<string, number>();
@@ -145,14 +149,17 @@ function kindOf(what: string): string {
   return space < 0 ? what : what.slice(0, space);
 }
 
-/** Runs the model through the given steps. Skips each step that is not offered when it is next. */
+/** Runs the given steps in order, skipping any step that is not possible when its turn comes. */
 function replay(model: Model, seed: number, schedule: readonly ModelStep[]): Counterexample | null {
   return run(model, seed, function* (world) {
     for (const step of schedule) if (world.isOffered(step)) yield step;
   });
 }
 
-/** Runs a schedule that is written as `report` prints it, or with ";" between steps. Each step must be offered. */
+/**
+ * Runs a schedule given as text: one "process: step" per line, as `report` prints it, or separated by ";". A step that
+ * is not possible when its turn comes is reported as a violation.
+ */
 export function play(model: Model, seed: number, text: string): Counterexample | null {
   return run(model, seed, function* (world) {
     for (const line of text.trim().split(/\s*[;\n]\s*/)) {

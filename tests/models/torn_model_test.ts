@@ -1,3 +1,8 @@
+/**
+ * Runs `torn_model.ts` under many schedules, to check when a replica whose log was cut short by a power failure may
+ * serve reads again. Planted bugs show that the model detects violations.
+ */
+
 import { expectCaught, expectNone, RUNS } from "./expect.ts";
 import { search } from "./scheduler.ts";
 import { TORN_RULES, tornModel } from "./torn_model.ts";

@@ -1,6 +1,6 @@
 /**
- * The values that the calls write. Call A writes the number 1, B writes 10, C writes 100, and so on. So the digits
- * of a value tell which call has written it.
+ * The values that the calls of `retry_model.ts` write. Call A writes the number 1, B writes 10, C writes 100, and so
+ * on, so the digits of a value show which call wrote it.
  */
 
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
@@ -13,7 +13,7 @@ export function valueOf(name: string): Uint8Array {
   return encodeUtf8(String(10 ** NAMES.indexOf(name)));
 }
 
-/** Returns the names of the calls that are in these values. A call that counts twice is named twice. */
+/** Returns the names of the calls that wrote these values. A call whose write appears twice is listed twice. */
 export function namesIn(values: readonly { readonly value: Uint8Array }[]): string[] {
   const names: string[] = [];
   for (const { value } of values) {
@@ -24,7 +24,7 @@ export function namesIn(values: readonly { readonly value: Uint8Array }[]): stri
   return names;
 }
 
-/** Returns the request id of a call, such as `0a0a…0a` for A. It is an id of 32 hex digits. */
+/** Returns a call's request id of 32 hex digits, such as `0a0a…0a` for call A. */
 export function requestIdOf(name: string): string {
   return (10 + NAMES.indexOf(name)).toString(16).padStart(2, "0").repeat(16);
 }

@@ -1,13 +1,13 @@
 /**
- * Gives a simulated cluster a past, as every real cluster has one.
+ * Gives a simulated cluster a "past": the old data that a real cluster has after it has run for a long time.
  *
- * A new cluster takes other paths than an old one. It merges an outdated copy, because it has never collected a
- * tombstone. And damage uncovers nothing, because no table lies above an older version. After {@link createPast}, a
- * round of collection is sealed. In an LSM tree, the last level has old values, and an upper table has their removal
- * markers.
+ * A new cluster takes different code paths than an old one. It merges an outdated copy of a partition, because it has
+ * never collected a tombstone. And disk damage cannot uncover an older version, because no table lies above one. After
+ * {@link createPast}, a round of tombstone collection has been completed. In an LSM tree, the last level then holds old
+ * values, and an upper table holds their removal markers (the engine's records that a key was removed).
  *
- * A real cluster gets there with gigabytes and minutes. Here the product's own compaction and collection run on
- * command, so a past takes a fraction of a simulated second, whatever the sizes and delays of the nodes are.
+ * A real cluster needs gigabytes and minutes to reach this state. Here the product's own compaction and tombstone
+ * collection are triggered directly, so it takes a fraction of a simulated second, however the nodes are configured.
  */
 
 import { Collector } from "../../actors/repair/tombstone_collector.ts";
@@ -22,15 +22,21 @@ import { LAST_LEVEL } from "../../storage/lsm/version.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { indexOf, onStage } from "../scenarios/helpers/stage.ts";
 
-/** A table stores this end of a key in full, because the key before it differs earlier. */
+/**
+ * The suffix of the deleted keys. Prefix compression leaves it intact in an SSTable, because the preceding key differs
+ * at an earlier byte. {@link findMarkers} can therefore search for it.
+ */
 const DELETED = " deleted";
-/** The keys that every past has deleted and collected. */
+/** The keys that {@link createPast} writes and deletes, and whose tombstones it then collects. */
 export const DELETED_KEYS = Array.from({ length: 16 }, (_, index) => `past ${index}${DELETED}`);
 const OLD_VALUE = "an old version";
 const MAX_ROUNDS = 20, RETRY_MS = 50;
 const TIMEOUT_MS = 10_000;
 
-/** Like `onStage`, but the cluster has a past. In the end, no running node may show a deleted key. */
+/**
+ * Runs a scenario like `onStage`, but on a cluster that already has old data (see {@link createPast}). Afterwards,
+ * asserts that none of the deleted keys has reappeared on a running node.
+ */
 export const onStageWithPast: typeof onStage = (options, play) =>
   onStage(options, async (stage) => {
     await createPast(stage.cluster);
@@ -38,7 +44,10 @@ export const onStageWithPast: typeof onStage = (options, play) =>
     assertEquals(await findRevived(stage.cluster), [], "keys that were deleted in the past are back");
   });
 
-/** Gives an idle cluster a past. The keys of `overwritten` get these values, above older versions. */
+/**
+ * Fills an idle cluster with old data. Writes keys and compacts them into the last LSM level, then deletes
+ * {@link DELETED_KEYS} and collects their tombstones, and finally writes the newer values in `overwritten`.
+ */
 export async function createPast(
   cluster: Cluster,
   overwritten: ReadonlyMap<string, string> = new Map(),
@@ -52,7 +61,8 @@ export async function createPast(
     });
   const { lead } = Collector.prototype;
   replaceMethod(Collector.prototype, "lead", () => () => Promise.resolve());
-  // A table of tombstones between the markers and the old values would hide the loss of a marker.
+  // Keep the tombstones from being flushed to a table of their own. Such a table would still hide the old values after
+  // a removal marker was destroyed, so the damage would have no visible effect.
   replaceMethod(LsmEngine.prototype, "flushThrough", () => () => Promise.resolve());
 
   await using client = await cluster.connect();
@@ -74,13 +84,17 @@ async function compactIntoLastLevel(backgrounds: readonly Background[]): Promise
     function (this: LevelSizes, level) {
       return level < LAST_LEVEL && this.version.levels[level]!.length > 0 ? 1 : 0;
     });
-  // Each full compaction ends at least one level deeper, because every upper level counts as full.
+  // Each full compaction moves the data at least one level down, because `score` now reports every non-empty upper
+  // level as full.
   for (let level = 0; level < LAST_LEVEL; level++) {
     await Promise.all(backgrounds.map((background) => background.compactAll(() => {})));
   }
 }
 
-/** Runs rounds of collection until no tombstone is left. They need not wait, because no request is under way. */
+/**
+ * Runs rounds of tombstone collection until no tombstone is left. The rounds skip their usual wait for delayed
+ * requests, because no request is in flight.
+ */
 async function collectNow(cluster: Cluster, lead: Collector["lead"]): Promise<void> {
   using _ = replacementScope();
   const collectors = new Set<Collector>();
@@ -101,7 +115,7 @@ async function collectNow(cluster: Cluster, lead: Collector["lead"]): Promise<vo
   }
 }
 
-/** Asks each running node, and leaves out those that do not answer. */
+/** Calls `ask` with a client of each running node, and returns the results of the calls that succeed. */
 async function askEach<T>(cluster: Cluster, ask: (client: Client) => Promise<T>): Promise<T[]> {
   const results = await Promise.allSettled(cluster.addresses.map(async (address) => {
     await using client = await cluster.connect({ to: [indexOf(address)] });
@@ -110,7 +124,10 @@ async function askEach<T>(cluster: Cluster, ask: (client: Client) => Promise<T>)
   return results.flatMap((result) => result.status === "fulfilled" ? [result.value] : []);
 }
 
-/** Returns the deleted keys for which any node shows a value. A story may end without a quorum, so reads may fail. */
+/**
+ * Returns the deleted keys for which any node returns a value. Failed reads are ignored, because a scenario may end
+ * without a quorum.
+ */
 export async function findRevived(cluster: Cluster): Promise<string[]> {
   const revived = new Set<string>();
   await askEach(cluster, (client) =>
@@ -120,7 +137,7 @@ export async function findRevived(cluster: Cluster): Promise<string[]> {
   return [...revived];
 }
 
-/** Returns where the first removal marker of the past is in each uncompressed table of a disk. */
+/** Returns the position of the first removal marker for {@link DELETED_KEYS} in each uncompressed SSTable on a disk. */
 export function findMarkers(disk: SimulatedDisk): { path: string; position: number }[] {
   return [...disk.snapshot()].filter(([path]) => /^data\/lsm\/\d+\.sst$/.test(path))
     .map(([path, bytes]) => ({

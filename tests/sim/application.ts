@@ -1,4 +1,7 @@
-/** Makes the planned calls of one client, and reacts to slow and failed calls as its plan says (`plans/habits.ts`). */
+/**
+ * Makes the planned calls of one client. Like a real application, it may abort a slow call, resend an unanswered one,
+ * or undo a write whose outcome is unknown (`plans/habits.ts`).
+ */
 
 import type { Client } from "../../net/client/client.ts";
 import type { Clock } from "../../storage/env/environment.ts";
@@ -9,19 +12,19 @@ import { keysOf, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
 import type { Caller } from "./workload.ts";
 
-/** The program that uses one client. */
+/** A simulated application: one client, and what is needed to make its calls on schedule. */
 export interface Application {
   readonly name: string;
   readonly caller: Caller;
   readonly plan: Pick<Plan, "keys" | "types" | "isTagged" | "timeoutMs" | "replaces">;
   readonly clock: Clock;
-  /** Waits for a time in simulated milliseconds after the start. */
+  /** Sleeps until `atMs` simulated milliseconds after the start of the workload. */
   readonly sleepUntil: (atMs: number) => Promise<void>;
   /** Connects a new native client. */
   readonly connect: () => Promise<Client>;
 }
 
-/** Makes all calls. A command that is sent again is a call of its own in the history, because both may act. */
+/** Makes the calls in order. A resent command is recorded as a separate call, because both attempts may take effect. */
 export async function work(application: Application, calls: readonly PlannedCall[]): Promise<void> {
   for (const [index, call] of calls.entries()) {
     await application.sleepUntil(call.atMs);
@@ -64,7 +67,7 @@ async function callOrGiveUp(
   return operation;
 }
 
-/** `label` is a text that no other call writes. */
+/** Makes one planned call. `label` is unique to the call, and is used as the value of a plain write. */
 function makeCall(
   { caller, plan }: Application,
   call: PlannedCall & { readonly signal?: AbortSignal },

@@ -1,4 +1,6 @@
-/** Makes the atomic calls of one client, at the Redis port and with the native client, and records them. */
+/**
+ * Makes the atomic calls of one client, over the Redis port or the native protocol, and records them in the history.
+ */
 
 import type { Client } from "../../net/client/client.ts";
 import { DenamoError } from "../../net/client/errors.ts";
@@ -22,12 +24,12 @@ import {
 import { typeOf, uniqueValue } from "./plans/key_types.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
 
-/** What a client has last seen of a key. */
+/** The state in which a client last saw a key. The client's next compare-and-set expects this state. */
 interface Seen {
-  /** The id of the call that has seen it. */
+  /** The id of the call that observed this state. */
   readonly id: number;
   readonly context: Uint8Array;
-  /** See {@link ClientOperation.expected}. */
+  /** The value that the key had; null if it had none. See {@link ClientOperation.expected}. */
   readonly expected: readonly (string | null)[];
 }
 
@@ -36,7 +38,7 @@ interface AtomicOptions {
   readonly ttlMs?: number;
   /** Whether a compare-and-set deletes the key. */
   readonly deletes?: boolean;
-  /** The minimum size of a value for an `anytype` key. */
+  /** The minimum size of the written value. Applies only to `anytype` keys (`plans/key_types.ts`). */
   readonly sizeBytes?: number;
   readonly isFinal?: boolean;
   /** Aborts a write of the native client. */
@@ -47,8 +49,8 @@ const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APP
 const timeoutMs = REDIS_TIMEOUT_MS;
 
 /**
- * Half of the values of an `anytype` key are sent with this ending. So the key is sometimes small, and sometimes so
- * large that only one replica sends it to a reader. The history has the values without the ending.
+ * Padding that is appended to half of the values written to `anytype` keys. These keys are therefore sometimes small,
+ * and sometimes so large that only one replica sends the value to a reader. The history records values without padding.
  */
 const PADDING = ".".repeat(5_000);
 const unpadded = (reply: unknown) => textOf(reply).replaceAll(PADDING, "");
@@ -59,7 +61,10 @@ function padded({ key, id, value }: ClientOperation, sizeBytes: number): string 
   return id % 2 === 0 ? value + PADDING : value;
 }
 
-/** Returns a script that runs these commands, and returns their replies. It has no spaces, so it is one word. */
+/**
+ * Returns a Lua script that runs these commands and returns their replies. The script contains no spaces, because the
+ * test client splits a command into arguments at spaces.
+ */
 function scriptOf(lines: readonly string[]): string {
   const calls = lines.map((line) => {
     const [name, ...words] = line.split(" ").map((word) => word === "$" ? "ARGV[1]" : `'${word}'`);
@@ -68,7 +73,7 @@ function scriptOf(lines: readonly string[]): string {
   return `return{${calls.join(",")}}`;
 }
 
-/** The atomic calls of one client. */
+/** Makes and records the atomic calls of one client. */
 export class AtomicCaller {
   readonly #seen = new Map<string, Seen>();
 
@@ -80,12 +85,15 @@ export class AtomicCaller {
     readonly history: History,
   ) {}
 
-  /** Lets the next compare-and-set of a key expect what the read with this id has found. */
+  /** Remembers the result of the read `id`, so that the next compare-and-set of the key expects that value. */
   remember(key: string, id: number, found: GetResult): void {
     this.#seen.set(key, { id, context: found.context, expected: [found.texts()[0] ?? null] });
   }
 
-  /** Makes a call. It writes a value that no other call writes. A compare-and-set expects what was last read. */
+  /**
+   * Makes and records one atomic call. Each write uses a unique value, and a compare-and-set expects the value that
+   * this client last saw.
+   */
   async call(verb: AtomicVerb, key: string, options: AtomicOptions = {}): Promise<ClientOperation> {
     const { history } = this;
     const { ttlMs, deletes = false, isFinal = false } = options;
@@ -155,7 +163,7 @@ export class AtomicCaller {
     if (verb === "WATCH") {
       const seen = await strings.pipeline(["WATCH", ...READ_COMMANDS].map(spell)).catch(
         ({ message }: Error) => {
-          strings.close(); // this ends the watch
+          strings.close(); // closing the connection cancels the WATCH
           throw new DenamoError({ ok: false, code: "closed", message, definite: true });
         },
       );
@@ -167,7 +175,10 @@ export class AtomicCaller {
   }
 }
 
-/** On a key that also gets plain writes, the checkers judge a call like the plain call with the same effect. */
+/**
+ * Returns the kind of plain (non-atomic) call that has the same effect as `verb`. On keys that get both atomic and
+ * plain writes, the checkers treat an atomic call as this plain call.
+ */
 function asPlainCall(verb: AtomicVerb, value: string | null): Pick<Call, "kind" | "adds"> {
   if (verb === "APPEND") return { kind: "put", adds: true };
   if (verb === "compareAndSet") return { kind: value === null ? "del" : "put" };

@@ -1,4 +1,4 @@
-/** A campaign plays the histories of many seeds on all cores, and reduces those that fail. */
+/** A campaign simulates the histories of many seeds on all cores, and shrinks the plans of those that fail. */
 
 import { dirname } from "node:path";
 import { counted } from "../../cli/common/paint.ts";
@@ -10,29 +10,29 @@ import { sizeOf } from "./plans/simpler.ts";
 import { Totals } from "./report/summary.ts";
 import { failsAs, type HistoryVerdict, kindOf } from "./checkers/verdict.ts";
 
-/** The histories of a campaign. */
+/** Selects the histories that a campaign simulates. */
 export interface CampaignOptions {
-  /** The first seed. The others follow it. */
+  /** The seed of the first history. Each further history uses the next integer. */
   readonly from: number;
   /** The maximum number of histories. */
   readonly seeds: number;
-  /** Whether to begin no more histories. For campaigns that are limited by time. */
+  /** Returns true when the campaign should start no more histories, for example because its time is up. */
   readonly isOver?: () => boolean;
   /** The options for all plans. */
   readonly plan: PlanOptions;
-  /** Receives the verdict on every history. */
+  /** Called after each history, with its result and the totals so far. */
   readonly onVerdict?: (verdict: HistoryVerdict, totals: Totals) => void;
 }
 
 /** The result of a campaign. */
 export interface CampaignResult {
-  /** The sums over all histories. */
+  /** The statistics of all histories, added up. */
   readonly totals: Totals;
   /** The histories that failed, ordered by seed. */
   readonly failures: readonly HistoryVerdict[];
 }
 
-/** Play all histories. */
+/** Simulates one history for each seed, in parallel on the pool's workers, and collects the failures. */
 export async function campaign(pool: Pool, options: CampaignOptions): Promise<CampaignResult> {
   const { from, seeds, isOver, plan, onVerdict } = options;
   const totals = new Totals();
@@ -50,31 +50,31 @@ export async function campaign(pool: Pool, options: CampaignOptions): Promise<Ca
   return { totals, failures: failures.sort((a, b) => a.seed - b.seed) };
 }
 
-/** One failure of each kind, at most `limit`. The first violation gives the kind. */
+/** Returns one example of each kind of failure, up to `limit`. A failure's first violation determines its kind. */
 export function oneOfEach(failures: readonly HistoryVerdict[], limit: number): HistoryVerdict[] {
   return [...Map.groupBy(failures, kindOf).values()].map((some) => some[0]!).slice(0, limit);
 }
 
-/** How to reduce a failure. */
+/** Options of {@link shrinkFailure}. */
 export interface ShrinkFailureOptions {
-  /** Plays the smaller plans. */
+  /** The worker processes that simulate the candidate plans. */
   readonly pool: Pool;
-  /** The file for the smallest plan. */
+  /** The file to which the smallest failing plan is written. */
   readonly file: string;
-  /** Receives the progress: the share of the time limit that has passed, and a text. */
+  /** Reports progress: the fraction of the time limit that has elapsed, and a status line. */
   readonly onProgress?: (share: number, text: string) => void;
   /** The time limit in real milliseconds. */
   readonly limitMs: number;
 }
 
-/** The maximum number of smaller plans that are tried. */
+/** The maximum number of simulations that are spent on shrinking one failure. */
 const RUNS = 1_000;
-/** How many seeds each smaller plan is tried with. */
+/** How many seeds each candidate plan is tried with, because a failure may depend on random timing. */
 const CHANCES = 3;
 
 /**
- * Find the smallest plan that fails in the same way, and write it to a file. Returns a text for people: how small
- * the plan is, and what happens in its history.
+ * Finds the smallest plan that fails in the same way, and writes it to a file. Returns a readable report of how small
+ * the plan has become, and of the violations in its history.
  */
 export async function shrinkFailure(
   plan: Plan,

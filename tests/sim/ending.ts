@@ -1,6 +1,6 @@
 /**
- * The end of a history. When everything has healed and settled, every key is read from all replicas, through every
- * node, and all nodes are asked for their state.
+ * The final phase of a history. After all faults have healed and the cluster has settled, it reads every key from all
+ * replicas through every node, and collects the state of all nodes for the checkers.
  */
 
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -22,27 +22,30 @@ import { type RedisStrings, stringsOf } from "./redis_strings.ts";
 import { Caller } from "./workload.ts";
 
 const FINAL_TIMEOUT_MS = 10_000;
-/** The time limit for delivering all hints after healing. */
+/** How long to wait, after the faults have healed, for all hints to be delivered. */
 const HINTS_MS = 15_000;
 const REPAIR_MS = 500;
-/** How long to wait for nodes that still want to join. They ask again within this time. */
+/** How long to wait for nodes that have not managed to join yet. They retry within this time. */
 const LET_IN_MS = 20_000;
-/** The time limit for filling staged members after healing. */
+/** How long to wait for a rebalance to move data to staged members (nodes that have joined but own nothing yet). */
 const FILL_MS = 30_000;
-/** The time limit for collecting all tombstones after healing. */
+/** How long to wait, after the faults have healed, for all tombstones to be collected. */
 const COLLECT_MS = 90_000;
-/** The time limit for equal hash trees on all owners of a partition, and the time between two checks. */
+/** How long to wait for anti-entropy to make the hash trees of each partition's owners equal. */
 const TREES_MS = 30_000;
 const POLL_MS = 500;
-/** The time limit for finding a bad sector, which a node must then watch for more than ten seconds. */
+/**
+ * How long to wait for the nodes to rebuild SSTables with bad sectors. A node must first find the sector, and then see
+ * it fail for more than ten seconds.
+ */
 const BAD_SECTOR_MS = 20_000;
 export const CONNECT_MS = 100;
-/** After this time, everything that was under way when the faults healed is over. */
+/** How long the cluster gets to finish the work that was in flight when the faults healed. */
 export const SETTLE_MS = 3_000;
 
 /**
- * Wait until the cluster has settled. Then read every key from all replicas, through every member, and ask all
- * nodes and replicas for their state.
+ * Waits until the cluster has settled. Then reads every key from all replicas through every member, and returns the
+ * final state of all nodes and replicas.
  */
 export async function endingOf(
   plan: Plan,
@@ -57,9 +60,11 @@ export async function endingOf(
   const { quorum: { n } } = await clients[0]!.admin("clusterState", {});
   const trees = judgesTrees && await treesOf(clients, (ms) => cluster.sleep(ms));
   await untilExpired(plan, cluster, history, clients[0]!);
-  // Without anti-entropy, replicas may stay different, and then they never agree on what to collect.
+  // Wait for tombstone collection only if anti-entropy is expected to work. Without it, replicas may stay different,
+  // and then they never agree on which tombstones to collect.
   if (judgesTrees) await untilCollected(cluster, clients);
-  // First write through each member, to all replicas. A node that answers reads may still refuse writes.
+  // Before the reads, write to all replicas through each member, because a node that serves reads may still reject
+  // writes.
   await writeThroughAll(plan, clients, history, "final", n);
   const ports: PortViews[] = [];
   const hasListings = history.operations.some(({ kind }) => kind === "list");
@@ -78,9 +83,10 @@ export async function endingOf(
     strings?.close();
     await cluster.sleep(REPAIR_MS);
   }
-  // The expirer may just have cleared a `set` that has lost to a delete, which leaves a new tombstone.
+  // Wait for tombstone collection again. The expirer may just have cleared the value of a `set` that was superseded by
+  // a delete, and that creates a new tombstone.
   if (judgesTrees) await untilCollected(cluster, clients);
-  // The checker's own scans must not stop the nodes.
+  // Turn off the simulated read latency, so that the scans below do not block the nodes.
   for (const name of cluster.simulation!.machines) cluster.simulation!.disk(name).readMs = 0;
   const replicas = (await Promise.all(
     [...keysOf(plan), "last"].map((key) => replicaStates(cluster, clients[0]!, key)),
@@ -92,7 +98,8 @@ export async function endingOf(
     plan.faults.some(({ kind }) => kind === "nat-timeout") &&
     nodes.some(({ status }) => status.connections.clients > FEW)
   ) {
-    // A NAT also drops the end of a connection that it has forgotten. The node must close it at its idle limit.
+    // A NAT that has forgotten a connection also drops the packet that closes it. Wait until the node has closed such
+    // connections at its idle timeout, and then count its connections again.
     await cluster.sleep(LIMITS.idleMs);
     nodes = await Promise.all(nodes.map(async (view, index) => {
       const { connections } = await clients[index]!.admin("status", {});
@@ -103,7 +110,10 @@ export async function endingOf(
   return { nodes, replicas, ports, ...(trees && { trees }) };
 }
 
-/** Read the keys that only atomic calls write: with a plain read of `r` replicas, and at the Redis port. */
+/**
+ * Reads each key that only atomic calls write in two ways, so that a checker can compare the results: with a native
+ * read of `r` replicas, and over the Redis port.
+ */
 export async function readAtPorts(
   keys: readonly string[],
   client: Client,
@@ -113,13 +123,13 @@ export async function readAtPorts(
   const views: PortViews[] = [];
   for (const key of keys.filter((key) => isLinearizable(key) || typeOf(key) === "string")) {
     const { values } = await client.get(key, { r, timeoutMs: FINAL_TIMEOUT_MS });
-    const native = values.map((value) => new TextDecoder().decode(value)); // a collection is no valid UTF-8
+    const native = values.map((value) => new TextDecoder().decode(value)); // may be invalid UTF-8 (a collection)
     views.push({ key, native, redis: (await strings.get(key)).texts() });
   }
   return views;
 }
 
-/** Write a key through each of these clients, to `w` replicas. */
+/** Writes the key "last" through each of these clients, and waits for `w` replicas to acknowledge each write. */
 async function writeThroughAll(
   { quorum }: Plan,
   clients: readonly Client[],
@@ -135,9 +145,9 @@ async function writeThroughAll(
 }
 
 /**
- * Connect to all members. While a cluster has no data, every member must agree to a join, and a member
- * that has lost its vote cannot agree. So if a node still waits to join, write something and give the
- * node time (1760005093).
+ * Returns a client for each member, after giving pending joins a chance to complete. While a cluster has no data, every
+ * member must approve a join, and a member that has lost its voting state cannot approve. So if a node is still waiting
+ * to join, this writes a key and waits for the node (found by seed 1760005093).
  */
 async function letEverybodyIn(plan: Plan, cluster: Cluster, history: History): Promise<Client[]> {
   const clients = await connectToMembers(cluster);
@@ -150,13 +160,13 @@ async function letEverybodyIn(plan: Plan, cluster: Cluster, history: History): P
     await Promise.all(clients.map((client) => client.close()));
     clients.splice(0, clients.length, ...await connectToMembers(cluster));
   }
-  await cluster.sleep(SETTLE_MS); // partitions move to the new member
+  await cluster.sleep(SETTLE_MS); // give partitions time to move to the new member
   return clients;
 }
 
 /**
- * A cancelled rebalance leaves its members staged. If a removal has left fewer than N others, rebalance again, as
- * `status` advises, and wait for the end.
+ * A cancelled rebalance leaves new members staged, without any partitions. If a removal has also left fewer than N
+ * members that own data, this starts another rebalance, as `status` advises an operator to, and waits for it to end.
  */
 async function fillStagedIfNeeded(cluster: Cluster, client: Client): Promise<void> {
   for (let waitedMs = 0; waitedMs < FILL_MS; waitedMs += POLL_MS) {
@@ -169,7 +179,9 @@ async function fillStagedIfNeeded(cluster: Cluster, client: Client): Promise<voi
   }
 }
 
-/** Ask all owners for their hash trees, until owners of the same partition agree or the time is over. */
+/**
+ * Polls the hash trees of all nodes until the owners of each partition agree or the wait times out, and returns them.
+ */
 async function treesOf(
   clients: readonly Client[],
   sleep: (ms: number) => Promise<void>,
@@ -191,7 +203,10 @@ async function treesOf(
   }
 }
 
-/** Healing leaves bad sectors to the nodes. Wait until no table has one, or the time is over. */
+/**
+ * Waits until no SSTable has a bad sector, or the wait times out. Healing the faults does not repair bad sectors, so
+ * the nodes must rebuild the affected tables themselves.
+ */
 export async function untilTablesAreRebuilt(cluster: Cluster): Promise<void> {
   const world = cluster.simulation!;
   const hasBadTable = (name: string) => world.disk(name).brokenFiles().some((path) => path.endsWith(".sst"));
@@ -204,7 +219,7 @@ export async function untilTablesAreRebuilt(cluster: Cluster): Promise<void> {
   }
 }
 
-/** Wait until all hints are delivered, or the time is over. */
+/** Waits until all hints are delivered, or {@link HINTS_MS} has passed. */
 async function untilHintsAreBack(cluster: Cluster, clients: readonly Client[]): Promise<void> {
   for (let waitedMs = 0; waitedMs < HINTS_MS; waitedMs += CONNECT_MS) {
     const statuses = await Promise.all(clients.map((client) => client.admin("status", {})));
@@ -213,7 +228,7 @@ async function untilHintsAreBack(cluster: Cluster, clients: readonly Client[]): 
   }
 }
 
-/** Wait until all tombstones are collected, or the time is over. */
+/** Waits until all tombstones are collected, or {@link COLLECT_MS} has passed. */
 async function untilCollected(cluster: Cluster, clients: readonly Client[]): Promise<void> {
   for (let waitedMs = 0; waitedMs < COLLECT_MS; waitedMs += POLL_MS) {
     const statuses = await Promise.all(clients.map((client) => client.admin("status", {})));
@@ -223,8 +238,8 @@ async function untilCollected(cluster: Cluster, clients: readonly Client[]): Pro
 }
 
 /**
- * Connect to each node that belongs to the same cluster as the first one. A node that never joined has a cluster
- * of its own.
+ * Connects to each node that is in the same cluster as the first node. This skips nodes that never joined, because each
+ * of them forms a cluster of its own.
  */
 async function connectToMembers(cluster: Cluster): Promise<Client[]> {
   const all = await Promise.all(
@@ -237,7 +252,7 @@ async function connectToMembers(cluster: Cluster): Promise<Client[]> {
   return clients;
 }
 
-/** Ask a node about itself and its cluster. */
+/** Returns a node's status, and its view of the cluster and the ring. */
 async function viewOf(client: Client, store: Engine | undefined): Promise<NodeView> {
   const [status, state, ring] = await Promise.all([
     client.admin("status", {}),
@@ -245,12 +260,15 @@ async function viewOf(client: Client, store: Engine | undefined): Promise<NodeVi
     client.admin("ring", {}),
   ]);
   if (store === undefined) return { status, state, ring };
-  // The keys are counted one by one, because an engine may count a key once for each file that holds it.
+  // Count the keys by scanning the store, because the engine's statistics may count a key once per file that holds it.
   const engine = { ...status.store.engine, keys: keysIn(store) };
   return { status: { ...status, store: { ...status.store, engine } }, state, ring };
 }
 
-/** Counts the keys of clients. A partition may also hold the key of its term, and keys of the past. */
+/**
+ * Counts the keys that the workload has written. Skips the internal key that stores a partition leader's term, and the
+ * keys that existed before the workload began (`past.ts`).
+ */
 function keysIn(store: Engine): number {
   let keys = 0;
   for (const partition of store.partitions()) {
@@ -269,10 +287,12 @@ function keysIn(store: Engine): number {
 }
 
 /**
- * Ask all replicas what they hold of a key. If they differ, ask once more a second later: perhaps the members were just
- * removing old metadata, and not every replica had done it yet (seed 7301329). The repair of the last read may also
- * have crossed that removal and restored the metadata on some replicas (383153881), and so may anti-entropy
- * (789178605). No read has seen that difference yet, so if the replicas have equal siblings, the key is read once more.
+ * Returns each replica's copy of a key. If the copies differ, asks again a second later, because the members may have
+ * been in the middle of removing old version metadata (seed 7301329).
+ *
+ * Read repair (seed 383153881) or anti-entropy (seed 789178605) may also race with that removal, and restore the
+ * metadata on some replicas. So if the copies still differ, but only in their metadata, one more read gets the chance
+ * to repair them.
  */
 async function replicaStates(cluster: Cluster, client: Client, key: string): Promise<ReplicaState[]> {
   const ask = async () => {

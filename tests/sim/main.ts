@@ -1,6 +1,6 @@
 /**
- * `deno task sim` plays histories of whole clusters in which faults happen, one history for each seed. `--help`
- * lists the options.
+ * The command line of the simulator. `deno task sim` simulates a whole cluster under random faults, once for each seed.
+ * Each such run is called a history. `--help` lists the options.
  */
 
 import {
@@ -29,9 +29,9 @@ import { type HistoryVerdict, kindOf } from "./checkers/verdict.ts";
 import { keysOf } from "./plans/key_types.ts";
 
 const SEEDS = 1_000;
-/** The largest seed. It is short enough to be read out. */
+/** The largest seed that is accepted, so that a seed stays short enough to read aloud. */
 const MAX_SEED = 2_000_000_000;
-/** How many failures are explained. Each is of another kind. */
+/** The maximum number of failures that are explained in detail. Only one failure of each kind is explained. */
 const EXPLAINED = 3;
 
 const seed = kind.integer(0, MAX_SEED, "SEED");
@@ -73,7 +73,9 @@ const USAGE = 2;
 
 if (import.meta.main) Deno.exit(await main(Deno.args, new RealTerminal(Deno.stdout, Deno.stderr, "sim")));
 
-/** Run a command line. Returns the exit code: 0 if all is well, 1 if something failed, 2 for a usage error. */
+/**
+ * Runs the simulator with these arguments. Returns the exit code: 0 for success, 1 for failure, 2 for a usage error.
+ */
 export async function main(line: readonly string[], terminal: Terminal): Promise<number> {
   if (line.includes("--help") || line.includes("-h")) {
     terminal.out(
@@ -97,7 +99,7 @@ export async function main(line: readonly string[], terminal: Terminal): Promise
   return await many(flags, terminal);
 }
 
-/** `--trace` may come without a file name. Then it gets an empty one. */
+/** Rewrites a `--trace` without a file name to `--trace=`, so that the flag parser sees an empty value. */
 function withValue(word: string, index: number, line: readonly string[]): string {
   const isAlone = line[index + 1]?.startsWith("-") !== false;
   return isAlone && word === "--trace" ? `${word}=` : word;
@@ -124,13 +126,15 @@ function problemOf(parsed: Parsed<typeof FLAGS>): string | null {
     (given("key") && !given("trace") ? "--key goes with --trace" : null);
 }
 
-/** Every seed of a run must be valid for `--seed`, so that its history can be played alone. */
+/**
+ * Returns an error message if the run would go beyond {@link MAX_SEED}, because `--seed` could not replay such seeds.
+ */
 function tooFar({ from = 0, seeds = SEEDS, time }: Flagged): string | undefined {
   const last = from + (time === undefined ? seeds : 1) - 1;
   return last > MAX_SEED ? `the last seed would be ${last}, and ${MAX_SEED} is the largest` : undefined;
 }
 
-/** The options for all plans of a run. */
+/** Converts the command-line flags into options for generating plans. */
 function optionsOf({ kind, nodes, ops, engine, faults, except }: Flagged): PlanOptions {
   return {
     ...(kind !== undefined && { kind }),
@@ -142,7 +146,7 @@ function optionsOf({ kind, nodes, ops, engine, faults, except }: Flagged): PlanO
   };
 }
 
-/** The command-line arguments that give the same plans again. */
+/** Converts plan options back into flags, so that the user can reproduce a run. */
 function argumentsOf({ kind, nodes, ops, engine, faults, except }: PlanOptions): string {
   return [
     kind === undefined ? "" : ` --kind ${kind}`,
@@ -156,7 +160,7 @@ function argumentsOf({ kind, nodes, ops, engine, faults, except }: PlanOptions):
 
 // --- one history --------------------------------------------------------------------------------------------
 
-/** Play the plan in a file. */
+/** Simulates the plan in a file (`--plan`), and returns the exit code. */
 async function ofFile(file: string, flags: Flagged, terminal: Terminal): Promise<number> {
   let plan: Plan;
   try {
@@ -175,14 +179,16 @@ function refuse(fault: string, terminal: Terminal): number {
   return USAGE;
 }
 
-/** The reason why a history cannot be shown as the flags ask; null if it can. */
+/**
+ * Returns an error message if `--key` names an unknown key or the `--trace` file is not writable, and otherwise null.
+ */
 function faultOfDisplay({ key, trace }: DisplayOptions, plan: Plan): string | null {
   const keys = [...keysOf(plan), "last"];
   if (key !== undefined && !keys.includes(key)) return `no key ${key}: there are ${keys.join(", ")}`;
   return trace ? faultOfFile(trace) : null;
 }
 
-/** Play the plan of a seed. */
+/** Simulates the history of one seed (`--seed`), shrinks it if it fails, and returns the exit code. */
 async function ofSeed(seed: number, flags: Flagged, terminal: Terminal): Promise<number> {
   const plan = planOf(seed, optionsOf(flags));
   const fault = faultOfDisplay(flags, plan);
@@ -195,7 +201,10 @@ async function ofSeed(seed: number, flags: Flagged, terminal: Terminal): Promise
   return end(verdict, terminal);
 }
 
-/** Print the trace hash last. The same plan gives the same hash, whatever else is shown. */
+/**
+ * Prints the hash of all events as the last line, and returns the exit code. The hash depends only on the plan, not on
+ * the output flags, so it shows whether two runs were identical.
+ */
 function end({ traceHash, violations }: HistoryVerdict, terminal: Terminal): number {
   terminal.out(`trace ${traceHash}\n`);
   return violations.length > 0 ? 1 : 0;
@@ -247,7 +256,7 @@ function randomSeed(): number {
   return crypto.getRandomValues(new Uint32Array(1))[0]! % (MAX_SEED / 2);
 }
 
-/** Explain one example of each kind of failure, reduced if possible. Then print how to repeat each failure. */
+/** Explains and shrinks one example of each kind of failure. Then prints the command that reproduces each failure. */
 async function explain(
   failures: readonly HistoryVerdict[],
   pool: Pool,

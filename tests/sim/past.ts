@@ -1,8 +1,9 @@
 /**
- * The past of a history (`aged_cluster.ts`): creates it, aims damage at it, and judges its keys.
+ * Manages the "past" of a history, which is the old data that the cluster holds before the workload begins
+ * (`aged_cluster.ts`). This module creates the data, directs disk damage at it, and checks that it is read correctly.
  *
- * All owners have acknowledged the writes of the past before the first fault, and no client writes these keys again.
- * So each key has exactly one correct answer, and no fault of a history excuses another one.
+ * All owners acknowledge these writes before the first fault, and no client writes the keys again. So each key has
+ * exactly one correct answer, whatever faults occur.
  */
 
 import type { Client } from "../../net/client/client.ts";
@@ -18,22 +19,25 @@ import { isAimed } from "./plans/past.ts";
 import type { Plan } from "./plans/plan.ts";
 import { createPast, DELETED_KEYS, findMarkers } from "./aged_cluster.ts";
 
-/** These values fill more than a page. So a bad sector can destroy removal markers and spare the table's filter. */
+/**
+ * The keys that are overwritten before the workload begins, with their new values. Together the values fill more than a
+ * disk page, so a bad sector can destroy a table's removal markers without also destroying its filter.
+ */
 const OVERWRITTEN: ReadonlyMap<string, string> = new Map(
   Array.from({ length: 8 }, (_, index) => [`past ${index} overwritten`, `new ${index}`.padEnd(600, ".")]),
 );
-/** All keys of the past. */
+/** All keys that are written before the workload begins. */
 export const PAST_KEYS = [...DELETED_KEYS, ...OVERWRITTEN.keys()];
 
-/** A past may take this time, and this many round trips between zones. */
+/** The time allowed for creating the old data: a fixed part, plus this many round trips between the farthest zones. */
 const PAST_MS = 1_000, PAST_ROUND_TRIPS = 50;
 const READ_EVERY_MS = 1_000;
 
-/** The past of one history. It aims damage until it is disposed of. */
+/** The old data of one history. Until this object is disposed of, it redirects some disk faults to that data. */
 export class Past implements Disposable {
-  /** The wrong answers for keys of the past. */
+  /** The reads of the old keys that returned a wrong answer, or that failed after all faults had healed. */
   readonly violations: Violation[] = [];
-  /** How many faults have hit a block with removal markers. */
+  /** How many disk faults have damaged a block that holds removal markers (the LSM tree's records of removed keys). */
   markersHit = 0;
   readonly #scope = replacementScope();
   readonly #lastsMs: number;
@@ -48,12 +52,14 @@ export class Past implements Disposable {
       });
   }
 
-  /** The faults of the plan, delayed until {@link create} has ended. */
+  /** The plan's faults, postponed by the time that is reserved for {@link create}. */
   get faults(): Fault[] {
     return this.plan.faults.map((fault) => ({ ...fault, atMs: fault.atMs + this.#lastsMs }));
   }
 
-  /** Creates the past, and waits until the plan begins. */
+  /**
+   * Creates the old data, and then sleeps for the rest of the reserved time, so that the workload starts on schedule.
+   */
   async create(cluster: Cluster): Promise<void> {
     const world = cluster.simulation!;
     const endMs = world.now() + this.#lastsMs;
@@ -62,9 +68,12 @@ export class Past implements Disposable {
     await cluster.sleep(endMs - world.now());
   }
 
-  /** Damages a block with removal markers. If none is left, damages the first block of a table. */
+  /**
+   * Damages an SSTable block that holds removal markers, so that deleted values could reappear. If no such block is
+   * left, damages the first block of a random table.
+   */
   #aim({ disk, store }: Machine, { kind }: Fault, random: SimulatedRandom): void {
-    // As in `Machine.harm`, only one sector in use is bad at a time.
+    // Like `Machine.harm`, add no bad sector while a log segment or a table on this disk already has one.
     if (kind === "bad-sector" && disk.brokenFiles().some((path) => /\.(seg|sst)$/.test(path))) return;
     const markers = findMarkers(disk);
     const tables = [...disk.snapshot().keys()].filter((path) =>
@@ -79,7 +88,7 @@ export class Past implements Disposable {
     else disk.flipBit(path, position, random.integer(8));
   }
 
-  /** Reads one key after the other while the faults happen. These reads may fail. */
+  /** Reads the old keys in turn while faults are injected. A read may fail, but must not return a wrong answer. */
   async readDuringFaults(cluster: Cluster, connect: () => Promise<Client>): Promise<void> {
     const endMs = cluster.now() + this.plan.forMs;
     await using client = await connect();
@@ -91,7 +100,7 @@ export class Past implements Disposable {
     }
   }
 
-  /** Reads every key from all replicas, through the member with this index. */
+  /** Reads every old key from all replicas through the member `index`. Here a failed read is a violation, too. */
   async readFinally(cluster: Cluster, index: number): Promise<void> {
     await using client = await cluster.connect({ to: [index] });
     const { quorum: { n } } = await client.admin("clusterState", {});

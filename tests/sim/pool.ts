@@ -1,6 +1,6 @@
 /**
- * Processes that play histories, one for each core. If a history crashes its process or never ends, only that
- * process is lost. The history counts as a failure with its seed, and a new process takes over.
+ * A pool of worker processes that simulate histories in parallel. If a history crashes its process or never ends, only
+ * that process is lost. The history is reported as a failure with its seed, and a new process takes over.
  */
 
 import { eachLine } from "../../cli/common/local_node.ts";
@@ -17,12 +17,14 @@ export interface PoolOptions {
    * The time limit of a history in real milliseconds. Default: two minutes. A history usually takes half a second.
    */
   readonly limitMs?: number;
-  /** The arguments of `deno` for a process. Default: those for `worker.ts`. */
+  /** The arguments with which `deno` starts a worker process. By default it runs `worker.ts`. */
   readonly program?: readonly string[];
 }
 
 const LIMIT_MS = 120_000;
-/** A worker may read files, because the first script loads the Lua interpreter from its package. */
+/**
+ * The default arguments of a worker. It needs `--allow-read` to load the Lua interpreter when the first script runs.
+ */
 const PROGRAM = [
   "run",
   "--quiet",
@@ -31,10 +33,10 @@ const PROGRAM = [
   TEST_V8_FLAGS,
   new URL("./worker.ts", import.meta.url).href,
 ];
-/** How many of the last characters on standard error are kept. */
+/** How many characters from the end of a worker's standard error are kept for the report of a crash. */
 const LAST_WORDS = 2_000;
 
-/** Plays histories in several processes. */
+/** Simulates histories in parallel worker processes. */
 export class Pool implements AsyncDisposable {
   readonly #options: PoolOptions;
   readonly #idle: Worker[] = [];
@@ -46,12 +48,12 @@ export class Pool implements AsyncDisposable {
     this.#options = options;
   }
 
-  /** How many histories are played at once. */
+  /** How many histories are simulated at the same time. */
   get workers(): number {
     return this.#options.workers;
   }
 
-  /** Play the history of a plan and judge it, as soon as a process is free. */
+  /** Simulates and checks a plan as soon as a worker is free, and returns the result. */
   async run(plan: Plan): Promise<HistoryVerdict> {
     const worker = await this.#take();
     const verdict = await worker.run(plan, this.#options.limitMs ?? LIMIT_MS);
@@ -75,17 +77,20 @@ export class Pool implements AsyncDisposable {
     return worker;
   }
 
-  /** End all processes, whatever they are doing. */
+  /** Kills all worker processes, including the busy ones. */
   async [Symbol.asyncDispose](): Promise<void> {
     await Promise.all([...this.#all].map((worker) => worker.end()));
   }
 }
 
-/** One process. */
+/** A worker process, which simulates one plan at a time. */
 class Worker {
   /** Whether the process can take another plan. */
   isUp = true;
-  /** Whether a signal stopped the process before it could ignore signals. This says nothing about its history. */
+  /**
+   * Whether a stop signal such as Ctrl-C ended the process before it had installed its signal handlers. The history is
+   * not to blame in that case, so the pool runs it again.
+   */
   isStopped = false;
   readonly #process: Deno.ChildProcess;
   readonly #input: WritableStreamDefaultWriter<Uint8Array>;
@@ -131,7 +136,7 @@ class Worker {
       () => fail("the history does not end", `no end within ${limitMs / 1_000} s of real time`),
       limitMs,
     );
-    this.#input.write(new TextEncoder().encode(`${JSON.stringify(plan)}\n`)).catch(() => {}); // `#onOver` reports it
+    this.#input.write(new TextEncoder().encode(`${JSON.stringify(plan)}\n`)).catch(() => {}); // reported by `#onOver`
     const verdict = await promise;
     clearTimeout(limit);
     if (!this.isUp) await this.end();

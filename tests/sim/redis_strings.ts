@@ -1,4 +1,4 @@
-/** A client of the Redis port. It has calls for strings, and sends any other command as it is. */
+/** The Redis client of the simulated workloads. It has methods for string commands, and can send any other command. */
 
 import { type Endpoint, type Environment, NetworkError } from "../../storage/env/environment.ts";
 import { hostOf } from "../../storage/env/simulated/network.ts";
@@ -12,14 +12,14 @@ import type { Plan } from "./plans/plan.ts";
 
 /** The Redis port of every node. */
 export const REDIS_PORT = 6379;
-/** How long a node works on a command, and how long a client waits for the answer after that. */
+/** How long a node works on a command before it times out. The client waits {@link GRACE_MS} longer for the reply. */
 export const REDIS_TIMEOUT_MS = LIMITS.defaultDeadlineMs;
 const GRACE_MS = 250;
 const SILENT = "no answer in time";
 
 /** Sends commands to one node. If that fails, the next command goes to another node. */
 export class RedisStrings {
-  /** The client gives up on a silent node after this time. Undefined: after the node's own deadline. */
+  /** How long the client waits for a reply. If undefined, it waits until just after the node's own deadline. */
   giveUpMs: number | undefined;
   readonly #environment: Pick<Environment, "clock" | "network">;
   readonly #hosts: () => readonly string[];
@@ -28,7 +28,10 @@ export class RedisStrings {
   #host = "";
   #hasServed = false;
 
-  /** @param hosts returns the hosts of all running nodes @param hostIndex the index of the first host to use */
+  /**
+   * @param hosts returns the hosts of all running nodes
+   * @param hostIndex the index of the first host to use
+   */
   constructor(
     environment: Pick<Environment, "clock" | "network">,
     hosts: () => readonly string[],
@@ -40,13 +43,13 @@ export class RedisStrings {
     this.#hostIndex = hostIndex;
   }
 
-  /** Read a string. Redis clients get no context. */
+  /** Reads a string with GET. The returned context is empty, because the Redis protocol has no causal contexts. */
   async get(key: string): Promise<{ readonly context: Uint8Array; texts(): string[] }> {
     const answer = await this.ask(`GET ${key}`);
     return { context: new Uint8Array(0), texts: () => answer === null ? [] : [`${answer}`] };
   }
 
-  /** Write a string, whatever value it has. */
+  /** Writes a string with SET, replacing any current value. */
   async set(key: string, value: string, { ttlMs }: { readonly ttlMs?: number } = {}): Promise<void> {
     await this.ask(`SET ${key} ${value}${ttlMs === undefined ? "" : ` PX ${ttlMs}`}`);
   }
@@ -56,18 +59,18 @@ export class RedisStrings {
     return this.set(key, value, options);
   }
 
-  /** Delete a string. Rejects if there is none. */
+  /** Deletes a string with DEL. Rejects if the key does not exist. */
   async delete(key: string): Promise<void> {
     if (await this.ask(`DEL ${key}`) === 0) throw failure("there is no value", true);
   }
 
-  /** Let a string expire after `ttlMs`, or never. Rejects if that changes nothing. */
+  /** Sets a key's time to live with PEXPIRE, or removes it with PERSIST. Rejects if the command changed nothing. */
   async expire(key: string, ttlMs?: number): Promise<void> {
     const answer = await this.ask(ttlMs === undefined ? `PERSIST ${key}` : `PEXPIRE ${key} ${ttlMs}`);
     if (answer === 0) throw failure("there is no value that this could change", true);
   }
 
-  /** Disconnect. */
+  /** Closes the connection. The next command opens a new one. */
   close(): void {
     this.#client?.close();
     this.#client = null;
@@ -79,7 +82,10 @@ export class RedisStrings {
     return (await this.pipeline([command]))[0]!;
   }
 
-  /** Like {@link RedisStrings.ask}, for several commands at once. `WRONGTYPE` is a reply, and no error. */
+  /**
+   * Sends several commands at once, and returns their replies. Rejects like {@link RedisStrings.ask}, except that a
+   * `WRONGTYPE` error is returned as an ordinary reply.
+   */
   async pipeline(commands: readonly string[]): Promise<Answer[]> {
     const { clock } = this.#environment;
     const giveUpAt = clock.now() + (this.giveUpMs ?? REDIS_TIMEOUT_MS + GRACE_MS);
@@ -117,7 +123,7 @@ export class RedisStrings {
   }
 }
 
-/** Shortens the error `WRONGTYPE` to its code, and throws any other error, also inside the reply to EXEC. */
+/** Returns a reply with each `WRONGTYPE` error shortened to its code. Throws on any other error, even a nested one. */
 function checked(answer: Answer): Answer {
   if (Array.isArray(answer)) return answer.map(checked);
   if (typeof answer !== "string" || !answer.startsWith("-")) return answer;
@@ -134,7 +140,7 @@ function failure(message: string, definite: boolean): DenamoError {
   return new DenamoError({ ok: false, code: "closed", message, definite });
 }
 
-/** The calls of a client for strings, through one of the nodes with these addresses. Null if the plan has none. */
+/** Creates a Redis client that uses the nodes at `addresses`. Returns null if the plan needs no Redis clients. */
 export function stringsOf(
   { types, hosts }: Plan,
   cluster: Cluster,

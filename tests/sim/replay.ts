@@ -1,4 +1,4 @@
-/** Plays one history alone, in this process, and shows what happens in it. */
+/** Simulates a single history in this process, and shows what happens in it. */
 
 import { dirname } from "node:path";
 import type { LogLine } from "../../storage/env/simulated/simulation.ts";
@@ -9,25 +9,25 @@ import { timelineOf, watch } from "./report/timeline.ts";
 import { printTimeline } from "./report/timeline_text.ts";
 import { attempt, type HistoryVerdict } from "./checkers/verdict.ts";
 
-/** Printed for a plan that is not fair; see `isFair`. */
+/** The warning for a plan that destroys more data than denamo guarantees to survive; see `isFair`. */
 const UNFAIR =
   "  it asks for more than is promised: too many lose what they made durable; a violation need be no bug\n";
 
 /** How to show a history. */
 export interface DisplayOptions {
-  /** Print the log lines of nodes, from this level on. */
+  /** Print the nodes' log lines of this level or higher. */
   readonly log?: "debug" | "info" | "warn" | "error" | undefined;
-  /** The file for the timeline; empty for standard output. */
+  /** The file to which the timeline is written. An empty string means standard output. */
   readonly trace?: string | undefined;
-  /** Limit the text to events that concern this key. */
+  /** Limit the timeline to the events that concern this key. */
   readonly key?: string | undefined;
 }
 
-/** Nodes log every line, also frequent ones that they would otherwise only count. */
+/** Node options that turn on debug logging, including frequent lines that a node would otherwise only count. */
 const EVERY_LINE = { logLevel: "debug" } as const;
 const LEVELS = ["debug", "info", "warn", "error"];
 
-/** Play a history, show what was asked for, and print the result. */
+/** Simulates a plan, prints the logs and the timeline that `display` asks for, and then prints the result. */
 export async function replay(
   plan: Plan,
   display: DisplayOptions,
@@ -66,7 +66,7 @@ function logLine({ at, node, level, message, fields }: LogLine): string {
   return `${at.toFixed(1).padStart(10)} ${node} ${level} ${message} ${JSON.stringify(fields)}\n`;
 }
 
-/** The reason why a file cannot be written; null if it can. The file exists afterwards. */
+/** Creates the file if necessary, to check that it is writable. Returns the error message, or null on success. */
 export function faultOfFile(file: string): string | null {
   try {
     Deno.mkdirSync(dirname(file), { recursive: true });

@@ -1,6 +1,7 @@
 /**
- * Plays one history. Clients work on a simulated cluster while faults happen. Then everything heals, and every key
- * is read from all replicas, through every node. The checkers judge what clients saw, and the final state.
+ * Simulates one history. Clients use a simulated cluster while faults are injected. Then all faults heal, and every key
+ * is read from all replicas through every node. Finally, the checkers verify what the clients observed and the final
+ * state of the cluster.
  */
 
 import { FOUNDED } from "../../actors/admin/seeds.ts";
@@ -42,8 +43,8 @@ export interface SimulateOptions {
   /** Internal options of the nodes, for example an engine with a planted bug. */
   readonly internals?: ClusterInternals;
   /**
-   * Whether to wait for equal hash trees and to check them (default true). Without anti-entropy they do
-   * not become equal.
+   * Whether to wait for the replicas' hash trees to become equal, and to check that they do (default true). Turn it off
+   * if anti-entropy is disabled, because the trees may then stay different.
    */
   readonly judgesTrees?: boolean;
   /** Options of every node. */
@@ -56,27 +57,27 @@ export interface SimulateOptions {
 
 /** The result of a history. */
 export interface Report {
-  /** The plan that was played. */
+  /** The plan that was simulated. */
   readonly plan: Plan;
   /** The calls of all clients, and the answers. */
   readonly operations: readonly ClientOperation[];
-  /** Everything that the nemesis did, with times and nodes. */
+  /** Every action of the nemesis (the fault injector), with its time and the affected nodes. */
   readonly faultLog: Cluster["faultLog"];
-  /** The findings of the checkers. Empty if everything is correct. */
+  /** The violations that the checkers found. Empty if the history is correct. */
   readonly violations: readonly Violation[];
   /** How often each kind of fault was injected. */
   readonly injected: Readonly<Record<string, number>>;
-  /** Counts of other events: see `report/figures.ts`. */
+  /** How often other events occurred, such as read repairs and restarts; see `report/figures.ts`. */
   readonly figures: Readonly<Record<Figure, number>>;
-  /** How often calls reached each kind of wait. */
+  /** How often calls had to wait for each kind of limited resource; see `waits.ts`. */
   readonly waits: Readonly<WaitCounts>;
-  /** How many values a retry created again after they had been replaced: see `lateRetries` in `checkers.ts`. */
+  /** How often a delayed retry recreated a value that had already been replaced; see `lateRetries` in `checkers.ts`. */
   readonly lateRetries: number;
-  /** For how many keys the search for a linearization gave up. */
+  /** The number of keys for which the linearizability checker gave up without a result. */
   readonly undecided: number;
   /** A hash of all events. Equal histories have the same hash. */
   readonly traceHash: number;
-  /** The last events, for people. */
+  /** The last events as readable text, for debugging. */
   readonly trace: readonly string[];
   /** The number of events. */
   readonly events: number;
@@ -84,13 +85,13 @@ export interface Report {
   readonly simulatedMs: number;
 }
 
-/** Play the history of a plan. */
+/** Simulates a plan, and runs all checkers on the resulting history. */
 export async function simulate(plan: Plan, options: SimulateOptions = {}): Promise<Report> {
   const { internals, node, onLog, onMessage, judgesTrees = true } = options;
   using waits = countWaits();
   using past = plan.hasPast ? new Past(plan) : null;
   const logged: Violation[] = [];
-  /** The store of each node, as it was last opened. */
+  /** The most recently opened storage engine of each node, by node index. */
   const stores = new Map<number, Engine>();
   const endsMs: number[] = [];
   let hintActors = 0;
@@ -186,13 +187,13 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   return report;
 }
 
-/** Compares the saved leaves of a store that has just been opened with its records. */
+/** Checks that the hash tree leaves saved in a freshly opened store match the store's records. */
 async function checkSavedLeaves(index: number, store: Engine): Promise<Violation[]> {
   const stale = await findStaleLeaves(store);
   return stale.map((what) => ({ checker: "a saved leaf is stale", detail: `node${index + 1}, ${what}` }));
 }
 
-/** Gives the network and the disks the properties that last for the whole history. */
+/** Applies the settings that last for the whole history: in-order delivery on Redis ports, and disk read latency. */
 function equip(world: Simulation, { nodes, reads }: Plan): void {
   for (let index = 0; index < nodes; index++) world.network.orderedPorts.add(REDIS_PORT + index);
   if (reads === undefined) return;
@@ -223,9 +224,9 @@ function evidenceOf(
 }
 
 /**
- * The violations that a log line proves. An assertion failed, or an actor crashed without a fault: the checkers cannot
- * see this, because a supervisor restarts the actor. Or a call hit a bug, one vote chose two rings, or
- * an empty node founded a cluster.
+ * Returns the violation that a log line reveals, if any: an assertion failed, an actor crashed without an injected
+ * fault, an empty node bootstrapped a second cluster, a call hit a bug, or one vote chose two different rings. The
+ * checkers could miss these, for example because a supervisor restarts a crashed actor.
  */
 function violationsIn({ at, node, message, fields }: LogLine): Violation[] {
   const say = (checker: string, what: string) => [{ checker, detail: `${at.toFixed(1)} ${node}: ${what}` }];
@@ -243,13 +244,13 @@ function violationsIn({ at, node, message, fields }: LogLine): Violation[] {
   return message === TWO_RINGS ? say(message, `epoch ${fields["epoch"]}`) : [];
 }
 
-/** Whether the line reports that the last ring of a membership change was accepted. */
+/** Whether a log line reports the end of a membership change, which is the commit of its last ring. */
 function isLastStep({ message, fields }: LogLine): boolean {
   return message === VOTED && fields["outcome"] === "committed" &&
     fields["left"] === 0;
 }
 
-/** Let all clients make their calls, and wait until the plan is over. */
+/** Runs the planned calls of all clients, and then waits until the plan's duration has elapsed. */
 async function workAll(plan: Plan, cluster: Cluster, history: History, past: Past | null): Promise<void> {
   const world = cluster.simulation!;
   const { clock } = world.environment("harness");
@@ -273,7 +274,7 @@ async function workAll(plan: Plan, cluster: Cluster, history: History, past: Pas
   await sleepUntil(plan.forMs);
 }
 
-/** Connect to the first of these nodes that runs, or to one that has joined. Try again until one does. */
+/** Connects to the first running node among `founders` and the nodes that joined later. Retries until it succeeds. */
 async function connectToAny(cluster: Cluster, founders: readonly number[], zone?: string): Promise<Client> {
   while (true) {
     try {
@@ -285,7 +286,7 @@ async function connectToAny(cluster: Cluster, founders: readonly number[], zone?
   }
 }
 
-/** The indexes of the nodes in the first node's cluster. */
+/** Returns the indexes of the nodes that are members of the cluster at the end of the history. */
 function membersOf(cluster: Cluster, { nodes }: Ending): number[] {
   const ids = new Set(nodes.map(({ status }) => status.node));
   return cluster.addresses.map((address) => cluster.indexOf(address)).filter((index) =>
@@ -294,9 +295,9 @@ function membersOf(cluster: Cluster, { nodes }: Ending): number[] {
 }
 
 /**
- * With these faults a node still answers clients, but with errors. After an actor has crashed, callers get an error
- * at once, and the outcome is unknown. A node that is cut off from the others reports that it finds no quorum. So a
- * call may fail although there is a quorum.
+ * The faults under which a node answers clients with errors instead of falling silent, so that a call may fail although
+ * a quorum is available. For example, a crashed actor fails its callers at once with an unknown outcome, and a node
+ * that is partitioned from its peers reports that it has no quorum.
  */
 const NOT_SILENT: ReadonlySet<string> = new Set([
   "actor-crash",
@@ -305,29 +306,34 @@ const NOT_SILENT: ReadonlySet<string> = new Set([
   ...MEMBERSHIP,
 ]);
 
-/** The number of nodes that were away or slow at times. Absent if anything else went wrong. */
+/**
+ * Counts the nodes that were down or slow at some time, so that a checker can tell whether a quorum was always
+ * available. Returns no count if the plan has any other kind of fault.
+ */
 function faultyNodesOf({ faults }: Plan): Pick<Evidence, "faultyNodes"> {
   if (faults.some(({ kind }) => FAULTS[kind].on !== "one" || NOT_SILENT.has(kind))) return {};
   return { faultyNodes: new Set(faults.flatMap(({ nodes }) => nodes)).size };
 }
 
 /**
- * An upper limit for the starts of replica stores: one for each node, one for each restart and each crash of an
- * actor, and one more for each node, because healing may restart it.
+ * Returns an upper bound on how often replica stores have started: once per node, once per restart or actor crash, and
+ * once more per node, because healing the faults may restart it.
  */
 function startsOf({ nodes }: Plan, { restarts, faultLog }: Cluster): number {
   return nodes + restarts + faultLog.filter(({ what }) => what.endsWith(" crashes")).length + nodes;
 }
 
 /**
- * An upper limit for the writer ids that nodes take when they hand over partitions: one for each node, partition
- * and membership change.
+ * Returns an upper bound on the new writer ids (the ids in version vectors) that nodes adopt when they hand off
+ * partitions: one per node, partition and membership change.
  */
 function handoffWriterIds({ nodes, faults, partitions = PARTITIONS }: Plan): number {
   return faults.filter(({ kind }) => MEMBERSHIP.has(kind)).length * nodes * partitions;
 }
 
-/** The addresses of the running nodes that have joined. A node that never joined has a cluster of its own. */
+/**
+ * Returns the addresses of the running members. Nodes that never joined are left out, as they are separate clusters.
+ */
 function memberAddresses({ members }: Plan, cluster: Cluster): string[] {
   const joined = joinedNodes(cluster);
   return cluster.addresses.filter((address) =>

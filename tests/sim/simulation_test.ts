@@ -24,7 +24,7 @@ Deno.test("without faults, every call succeeds, and the same seed gives the same
   assertNotEquals((await simulate({ ...plan, seed: 2 })).traceHash, once.traceHash);
 });
 
-// Together, the plans of these seeds contain almost all kinds of faults, joins, and counters and strings.
+// Together, the plans of these seeds contain almost every kind of fault, as well as joins, counters and Redis strings.
 for (const seed of [1, 20, 60]) {
   Deno.test(
     `seed ${seed}: the simulation gives the same events when it is repeated in another process with debug logging on`,
@@ -44,7 +44,7 @@ for (const seed of [1, 20, 60]) {
 Deno.test("a node that keeps no values on disk restarts many times, and no acknowledged write is lost", async () => {
   for (let seed = 1; seed <= 6; seed++) {
     const drawn = planOf(seed, { nodes: 4, faults: ["kill", "actor-crash", "two-way-partition", "pause"] });
-    // With W = 2, a write survives the loss of one copy. So only one node, always the same, may restart.
+    // With W = 2, a write survives the loss of only one copy. A restart loses all data here, so only node 0 restarts.
     const faults = drawn.faults.map((fault) =>
       /kill|crash/.test(fault.kind) ? { ...fault, nodes: [0] } : fault
     );
@@ -69,7 +69,8 @@ Deno.test("if a machine loses power between a write and a read, the read finds t
         return replicas.map(({ answer }) => answer);
       };
       let answers = await explain();
-      // The node may not be connected yet, or still fetch the data that the power cut may have damaged.
+      // Retry while the restarted node is not yet connected, or is still fetching data that the power cut may have
+      // damaged.
       while (/silent|incomplete/.test(`${answers}`)) answers = await explain();
       assertEquals(answers, ["found", "found", "found"]);
     });
@@ -78,7 +79,10 @@ Deno.test("if a machine loses power between a write and a read, the read finds t
   assertEquals(await trace(), await trace());
 });
 
-/** Run the simulator. The error of a failed test contains the seeds, because the output may not be kept. */
+/**
+ * Runs the simulator, and asserts that it succeeds. The assertion's message lists the failing seeds, in case the output
+ * is not kept.
+ */
 async function allIsWell(...args: string[]): Promise<void> {
   const said: string[] = [];
   const tee = {
@@ -92,17 +96,17 @@ async function allIsWell(...args: string[]): Promise<void> {
   assertEquals([code, wrong], [0, []]);
 }
 
-// Few seeds in a row contain every kind of fault. These do.
+// These seeds were chosen because their plans contain every kind of fault, which is rare for 20 consecutive seeds.
 Deno.test("the histories of 20 known seeds, with all kinds of faults, have no violations", () =>
   allIsWell("--from", "2305", "--seeds", "20", "--no-shrink"));
 
-// In the histories of these seeds, disks fail in every way.
+// These seeds were chosen because their plans contain every kind of disk fault.
 for (const engine of ENGINES.filter((name) => name !== DEFAULT_ENGINE)) {
   Deno.test(`the histories of 5 known seeds have no violations with the engine ${engine}`, () =>
     allIsWell("--from", "46", "--seeds", "5", "--engine", engine, "--no-shrink"));
 }
 
-/** For how many seconds of real time new seeds are tried. The default is 0; `.ci/run` sets SIM_SECONDS. */
+/** How many seconds of real time to spend on new random seeds. The default of 0 skips the test; `.ci/run` sets it. */
 const SECONDS = Number(Deno.env.get("SIM_SECONDS") ?? 0);
 
 Deno.test({

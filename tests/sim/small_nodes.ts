@@ -1,6 +1,6 @@
 /**
- * Makes nodes for histories. Their files, hint stores and pages are small. So although a history writes little,
- * files are completed and rewritten, hint stores fill up, and lists take several pages.
+ * Configures simulated nodes with very small files, hint stores and scan pages. A history writes little data, but with
+ * these sizes it still rotates and compacts files, fills hint stores, and produces listings of several pages.
  */
 
 import type { Write } from "../../actors/dynamo/object/object.ts";
@@ -18,16 +18,21 @@ import type { StoreKind } from "../../actors/node/stores.ts";
 import { STORE_PREFIX, type WriterId } from "../../actors/dynamo/object/ids.ts";
 
 /**
- * The time between rounds of tombstone collection. Each round waits for the timeout of clients and {@link
- * HELD_UP_MS} more, until no older message can arrive.
+ * The interval between rounds of tombstone collection. Each round waits for the clients' timeout plus
+ * {@link HELD_UP_MS}, so that no message from before the round can still arrive.
  */
 const COLLECT_EVERY_MS = 500;
 const HELD_UP_MS = 6_500;
-/** These faults leave damage on a disk. The scrub must find it while the cluster settles, which takes two passes. */
+/**
+ * The faults that leave damage on a disk. If a plan has any of them, the background scrub runs every
+ * {@link SCRUB_EVERY_MS}, because it may need two passes to find the damage while the cluster settles.
+ */
 const ROTTING = ["bit-rot", "bad-sector", "misdirected-write"];
 const SCRUB_EVERY_MS = 1_000;
 
-/** With such small files, a history completes and rewrites as many files as months of normal use. */
+/**
+ * File and cache sizes for each engine, so small that a history rotates and compacts as many files as months of use.
+ */
 export const SMALL_STORE: Readonly<Record<EngineName, Readonly<Record<string, number>>>> = {
   memory: { segmentBytes: 16 * 1024, deadBytes: 8 * 1024, sliceBytes: 2 * 1024 },
   bitcask: { segmentBytes: 16 * 1024, deadBytes: 8 * 1024, sliceBytes: 2 * 1024 },
@@ -48,35 +53,42 @@ export const SMALL_STORE: Readonly<Record<EngineName, Readonly<Record<string, nu
   },
 };
 
-/** If reads are slow, the few keys of a history soon leave the memory, so that messages wait for them. */
+/**
+ * Sizes for plans with slow disk reads. They evict even the few keys of a history from memory, so that requests have to
+ * wait for the disk.
+ */
 const COLD_STORE = { memtableBytes: 2 * 1024, cacheBytes: 0 };
 
-/** If pages are small, replicas are compared in small chunks, and objects are fetched one by one. */
+/** Anti-entropy sizes for plans with `pageKeys`: replicas are compared in small chunks, and keys are fetched singly. */
 const SMALL_EXCHANGE = { fanOut: 2, batchKeys: 1 } as const;
 const SMALL_LEAF_KEYS = 2;
-/** The list of a round of collection is then full after a few pages. */
+/** Limits the list of keys in one round of tombstone collection, so that the list is full after a few scan pages. */
 const SMALL_LIST_BYTES = 4 * 1024;
-/** From this many entries on, the history of a value is collected. */
+/** A value's version vector is pruned once it has this many obsolete entries. */
 const LONG_HISTORY = 2;
-/** With `backlogMs`, one of this many large writes fills the backlog of its store. */
+/** If a plan sets `backlogMs`, one in this many large writes makes its store reject all writes for that long. */
 const BACKLOG_EVERY = 6;
 
-/** Receives events from the nodes of a history. */
+/** Callbacks with which the simulator observes the nodes of a history. */
 export interface Witness {
-  /** The store of a node was opened. The node uses it when the promise resolves. */
+  /** Called when a node has opened its data store. The node waits for the promise before it uses the store. */
   onStore(index: number, store: Engine): Promise<void>;
-  /** A node has opened an engine, for records or for hints. The node uses the engine that is returned. */
+  /**
+   * Called when a node has opened an engine for data or hints. The node uses the returned engine, such as a wrapper.
+   */
   watch(index: number, engine: Engine, directory: string, store: StoreKind): Engine;
-  /** A hint store has started, or has created a version under another writer id than before. */
+  /** Called when a hint store starts, and whenever it creates a version under a further writer id. */
   onHintActor(): void;
-  /** A node stores a version. The first call for a version comes when a node creates it. */
+  /** Called whenever a node stores a version. The first call for a version therefore marks its creation. */
   onCreated(write: Pick<Write, "requestId" | "value" | "attempt">): void;
 }
 
-/** Internal options: for all nodes, or for the node with each index. */
+/** Internal node options: either the same for all nodes, or a function of the node's index. */
 export type ClusterInternals = NodeInternals | ((index: number) => NodeInternals);
 
-/** Returns the internal options for the nodes of a plan. They include those in `internals`, which may plant bugs. */
+/**
+ * Returns the internal options of each node in a plan, merged with `internals`, through which a test can plant bugs.
+ */
 export function smallNodes(
   { faults, hintBytes, limits, reads, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
   internals: ClusterInternals = {},
@@ -87,7 +99,8 @@ export function smallNodes(
     let ownIds = 0;
     if (store === "hints") onHintActor();
     return watchVersions(engine, store, ({ dot, requestId, tombstone, value }) => {
-      // Atomic changes and terms have their store's id as their request id. They are never re-sent.
+      // A resent write has its request id as its writer id, and its attempt number as its counter. Atomic changes and
+      // leader terms look similar, because their request id is their store's id, but they are never resent.
       const attempt = dot.writerId === requestId && !requestId.startsWith(STORE_PREFIX) ? dot.counter : 0;
       onCreated({ requestId, attempt, value: tombstone ? null : value });
       if (attempt > 0 || writers.has(dot.writerId)) return;
@@ -140,7 +153,7 @@ function withBacklogs(engine: Engine, clock: Clock, backlogMs: number): Engine {
   return withChanges(engine, { write });
 }
 
-/** Limit the number of keys that one scan of a partition returns. */
+/** Wraps an engine so that one scan of a partition returns at most `pageKeys` keys. */
 function withSmallPages(engine: Engine, pageKeys: number): Engine {
   const scan = (options: ScanOptions) =>
     engine.scan({ ...options, limit: Math.min(options.limit, pageKeys) });

@@ -1,6 +1,6 @@
 /**
- * A worker process plays one history after the other for `pool.ts`. Plans come in and verdicts go out, one JSON
- * text on each line. A mark before each verdict tells it from other output.
+ * A worker process of `pool.ts`. It reads plans from standard input, simulates them one at a time, and writes the
+ * results to standard output, one JSON text per line. A prefix distinguishes the results from other output.
  */
 
 import { eachLine } from "../../cli/common/local_node.ts";

@@ -1,6 +1,6 @@
 /**
- * Clients that all work on the same few keys, as planned. They read, write with or without the context of a read,
- * and delete. All puts have different values, so a history shows which write a value comes from.
+ * The simulated clients, which compete for the same few keys. They read, delete, and write with or without the context
+ * of an earlier read. Every put writes a unique value, so the checkers can trace each value to its write.
  */
 
 import type { Client } from "../../net/client/client.ts";
@@ -13,7 +13,7 @@ import { amountOf, TAG, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
 
-/** The calls that read and write a key: those of a client, or of the Redis port. */
+/** The methods for reading and writing a key that the native client and the Redis client have in common. */
 interface Store {
   get(key: string, options: GetOptions): Promise<{ readonly context: Uint8Array; texts(): string[] }>;
   set(key: string, value: string, options: Omit<PutOptions, "context">): Promise<Written | void>;
@@ -26,35 +26,38 @@ interface Asked
   extends Pick<PlannedCall, "sloppy" | "ttlMs" | "isCrossed" | "badContext" | "query" | "continues"> {
   /** The timeout of the call, in milliseconds. */
   readonly timeoutMs: number;
-  /** R or W; 0 for the cluster's default. */
+  /** The call's read or write quorum (R or W); 0 for the cluster's default. */
   readonly quorum: number;
-  /** Whether the call is made after everything has healed. */
+  /** Whether this is one of the final calls, which are made after all faults have healed. */
   readonly isFinal?: boolean;
   /** Aborts a write of the native client. */
   readonly signal?: AbortSignal;
 }
 
-/** A number is written as text, but must be stored as a counter is: without a content type. */
+/** Writes a value without a content type. Counters are stored that way, and a put may write a number to a counter. */
 const UNTYPED = { contentType: null };
 
 /** The context of a client that has read nothing. */
 const NOTHING = new Uint8Array(0);
 
-/** Makes the calls of one client, and remembers its contexts. */
+/** Makes the calls of one client, records them in the history, and remembers the contexts that its reads return. */
 export class Caller {
   readonly #name: string;
   #client: Client;
   readonly #history: History;
   readonly #defaults: Plan["quorum"];
   readonly #strings: RedisStrings | null;
-  /** The atomic calls of this client; null if the plan has none. */
+  /** Makes this client's atomic calls; null if the plan has no Redis clients, and therefore no atomic calls. */
   readonly atomic: AtomicCaller | null;
   /** The last read of each key, and the context that it returned. */
   readonly #read = new Map<string, { readonly id: number; readonly context: Uint8Array }>();
 
   /**
-   * @param name the client's name in the history @param client its connection @param history records the calls
-   * @param defaults N, and the default R and W @param strings the calls for strings; null if the plan has none
+   * @param name the client's name in the history
+   * @param client the native client
+   * @param history records the calls
+   * @param defaults the cluster's N, and its default R and W
+   * @param strings the Redis client; null if the plan needs none
    */
   constructor(
     name: string,
@@ -76,7 +79,7 @@ export class Caller {
     return this.#client.close();
   }
 
-  /** Makes the further calls with another native client. */
+  /** Switches to another native client for all later calls. */
   use(client: Client): void {
     this.#client = client;
     if (this.atomic) this.atomic.client = client;
@@ -86,12 +89,12 @@ export class Caller {
     return typeOf(key) === "string" ? this.#strings! : this.#client;
   }
 
-  /** Whether fallbacks count for a call. The Redis port is always strict. */
+  /** Returns the `sloppy` option to record for a call. Calls over the Redis port always use a strict quorum. */
   #sloppyAt(store: Store, asked: Asked): Pick<Asked, "sloppy"> {
     return store === this.#strings ? { sloppy: false } : sloppyOf(asked);
   }
 
-  /** Read a key. */
+  /** Reads a key, and remembers the returned context for later writes. */
   get(key: string, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs, quorum, isFinal = false } = asked;
     const r = quorum || this.#defaults.r;
@@ -113,7 +116,9 @@ export class Caller {
     });
   }
 
-  /** Write a key; the value null deletes it. `informed`: use the context of this client's last read of the key. */
+  /**
+   * Writes a key, or deletes it if `value` is null. With `informed`, it sends the context of its last read of the key.
+   */
   write(
     key: string,
     value: string | null,
@@ -145,7 +150,8 @@ export class Caller {
   }
 
   /**
-   * Return a context of another key, or a damaged one. If the client has no context of another key, it is damaged.
+   * Returns an invalid context for `key`: either the context of another key ("foreign"), or a corrupted one. Falls back
+   * to a corrupted context if the client has no context of another key.
    */
   #badContext(key: string, wanted: "foreign" | "damaged"): Uint8Array {
     const isGiven = ([, { context }]: readonly [string, { readonly context: Uint8Array }]) =>
@@ -156,7 +162,7 @@ export class Caller {
     return damaged(this.#read.get(key)?.context ?? NOTHING, this.#history.operations.length);
   }
 
-  /** Write a key and replace whatever it holds; the value null deletes it. */
+  /** Overwrites all current values of a key with `set`, or deletes the key if `value` is null. */
   replace(key: string, value: string | null, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs, quorum } = asked;
     const { r, w } = this.#defaults;
@@ -180,8 +186,8 @@ export class Caller {
   }
 
   /**
-   * Read a key, and replace the values that were found. The history records a read and a write, and two more for
-   * each time that the client has to merge again.
+   * Runs a read-modify-write with the client's `update`. The history records it as a read and a write, plus another
+   * read and write each time that the client has to merge again.
    */
   async update(key: string, value: string, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs, quorum } = asked;
@@ -221,7 +227,7 @@ export class Caller {
     }, () => operation);
   }
 
-  /** Add a number to a counter. An increment needs a majority of the owners, whatever W is. */
+  /** Adds a number to a counter. An increment needs a majority of the key's owners, regardless of W. */
   add(key: string, amount: string, asked: Asked): Promise<ClientOperation> {
     const { timeoutMs } = asked;
     const options = { timeoutMs, ...signalOf(asked) };
@@ -229,20 +235,23 @@ export class Caller {
     const operation = this.#begin({ kind: "put", key, value: amount, adds: true, ...terms });
     return this.#settle(operation, async () => {
       await this.#client.increment(key, Number(amount), options).catch((error: Error) => {
-        // Most sums here are too large for a JavaScript number. The client says so after the increment has succeeded.
+        // Ignore `inexact-sum`. It means that the increment succeeded, but that the sum is too large for a JavaScript
+        // number, as most sums here are.
         if (!(error instanceof DenamoError && error.code === "inexact-sum")) throw error;
       });
       return [];
     });
   }
 
-  /** The next number that no write of a counter has used. */
+  /**
+   * Returns the next power of ten that no write to a counter has used, so that a sum reveals which writes it contains.
+   */
   nextAmount(): string {
     const isUsed = ({ key, value }: ClientOperation) => value !== null && typeOf(key) === "counter";
     return amountOf(this.#history.operations.filter(isUsed).length);
   }
 
-  /** List keys, and remember their contexts. Listings never ask fallbacks. */
+  /** Lists keys, and remembers their contexts for later writes. A listing always uses a strict quorum. */
   list(asked: Omit<Asked, "quorum">): Promise<ClientOperation> {
     const { timeoutMs, isFinal = false } = asked;
     const earlier = asked.continues
@@ -272,7 +281,7 @@ export class Caller {
     });
   }
 
-  /** Change at the Redis port when a string or a counter expires: after `ttlMs`, or never. */
+  /** Sets the time to live of a string or counter over the Redis port, or removes it if `ttlMs` is undefined. */
   expire(key: string, { ttlMs }: Pick<Asked, "ttlMs">): Promise<ClientOperation> {
     const terms = { timeoutMs: REDIS_TIMEOUT_MS, quorum: this.#defaults.r, sloppy: false };
     const operation = this.#begin({ kind: "expire", key, ...terms, ...(ttlMs !== undefined && { ttlMs }) });
@@ -286,7 +295,10 @@ export class Caller {
     return this.#history.begin({ client: this.#name, ...call });
   }
 
-  /** Record how a call ends. `last` returns the operation that is then under way. */
+  /**
+   * Runs `call`, and records its outcome in the history. If the call consists of several operations, `last` returns the
+   * current one, which receives the outcome.
+   */
   async #settle(
     operation: ClientOperation,
     call: () => Promise<readonly string[]>,
@@ -303,14 +315,15 @@ export class Caller {
   }
 }
 
-/** The values of a counter that are not its winner. */
+/**
+ * For a counter, returns the siblings that lost conflict resolution, and that a Redis client therefore does not see.
+ */
 function losersOf(key: string, result: GetResult): Pick<ClientOperation, "losers"> {
   if (typeOf(key) !== "counter") return {};
   const { winner, isDeleted } = result.ranking;
   return { losers: result.texts().filter((_, at) => isDeleted || at !== winner) };
 }
 
-/** The option `sloppy`, if the call has it. */
 function sloppyOf({ sloppy }: Asked): Pick<Asked, "sloppy"> {
   return sloppy === undefined ? {} : { sloppy };
 }
@@ -319,15 +332,19 @@ function signalOf({ signal }: Asked): Pick<Asked, "signal"> {
   return signal === undefined ? {} : { signal };
 }
 
-/** The option `ttlMs`, if the call has it. A delete has no value that could expire. */
+/**
+ * Returns the call's `ttlMs` option, if it has one. Deletes get none, because they write no value that could expire.
+ */
 function ttlOf(value: string | null, { ttlMs }: Asked): Pick<Asked, "ttlMs"> {
   return ttlMs === undefined || value === null ? {} : { ttlMs };
 }
 
-/** The length of an invented context, for clients that have none to damage. */
+/** The length of the garbage that a client sends as a corrupted context if it has no real context to corrupt. */
 const GARBAGE_BYTES = 40;
 
-/** Damage a context: flip a bit, remove a byte, or add one. `draw` decides which. */
+/**
+ * Returns a corrupted copy of a context. The number `draw` selects whether a bit is flipped, or a byte added or cut.
+ */
 function damaged(context: Uint8Array, draw: number): Uint8Array {
   if (context.length === 0) return new Uint8Array(GARBAGE_BYTES).fill(draw);
   if (draw % 3 === 0) return context.slice(0, -1);

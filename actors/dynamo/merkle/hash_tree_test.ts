@@ -121,7 +121,7 @@ class Store {
   }
 }
 
-const stories = fc.record({
+const histories = fc.record({
   held: fc.uniqueArray(key, { maxLength: 200, size: "max" }),
   steps: fc.array(step, { maxLength: 300, size: "max" }),
   page: fc.integer({ min: 1, max: 60 }),
@@ -129,7 +129,7 @@ const stories = fc.record({
 
 Deno.test("hash tree: after any sequence of writes and scans of the store, its hashes equal those of a simple model", () => {
   fc.assert(
-    fc.property(stories, ({ held, steps, page }) => {
+    fc.property(histories, ({ held, steps, page }) => {
       const store = new Store(held);
       for (const step of steps) {
         store.play(step);
@@ -145,7 +145,7 @@ Deno.test("hash tree: after any sequence of writes and scans of the store, its h
 
 Deno.test("hash tree: while the store is scanned, every hash of the tree is either correct or unknown", () => {
   fc.assert(
-    fc.property(stories, ({ held, steps }) => {
+    fc.property(histories, ({ held, steps }) => {
       const store = new Store(held);
       for (const step of steps) {
         store.play(step);
@@ -176,7 +176,7 @@ const PLANTED: Readonly<Record<string, Partial<typeof CORE>>> = {
 for (const [bug, core] of Object.entries(PLANTED)) {
   Deno.test(`hash tree: planted bug: ${bug}; the test detects it`, () => {
     const found = fc.check(
-      fc.property(stories, ({ held, steps, page }) => {
+      fc.property(histories, ({ held, steps, page }) => {
         const store = new Store(held, { ...CORE, ...core });
         for (const step of steps) store.play(step);
         store.settle(page);

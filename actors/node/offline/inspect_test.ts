@@ -19,7 +19,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
       const directory = storeDirectory("data", engine);
       const open = () => openEngine(engine, { ...tools, ...SIZES, directory, sync: "always" });
       const compact = () => compactDirectory(tools, "data", () => {});
-      const story = async () => {
+      const scenario = async () => {
         await (await openJournal({ path: "data" }, tools)).close();
         const store = await open();
         for (const key of [...KEYS, KEYS[0]!]) {
@@ -49,7 +49,7 @@ for (const engine of ["lsm", "bitcask"] as const) {
         assertEquals(damage, []);
         assert(stores[0]!.after.keys >= KEYS.length - 10);
       };
-      await world.complete(story(), 120_000);
+      await world.complete(scenario(), 120_000);
     });
   }
 }

@@ -5,7 +5,7 @@ import { CliWorld } from "../../../cli/testing/world.ts";
 import { naiveEngine } from "../../../storage/testing/naive_engine.ts";
 import { rangesOf } from "../flip_campaign.ts";
 import { main } from "../main.ts";
-import { storyCampaign } from "../history_campaign.ts";
+import { historyCampaign } from "../history_campaign.ts";
 import { maxCalls } from "../strace.ts";
 
 async function run(line: string) {
@@ -17,9 +17,9 @@ async function run(line: string) {
 Deno.test("campaign: a wrong command line is explained, with exit code 2", async () => {
   for (
     const [line, why] of [
-      ["--kills 5", /say which: kill, flip, stories, sets, absence, grow/],
-      ["burn", /say which: kill, flip, stories, sets, absence, grow/],
-      ["kill flip", /say which: kill, flip, stories, sets, absence, grow/],
+      ["--kills 5", /say which: kill, flip, histories, sets, absence, grow/],
+      ["burn", /say which: kill, flip, histories, sets, absence, grow/],
+      ["kill flip", /say which: kill, flip, histories, sets, absence, grow/],
       ["kill --engine paper", /--engine: expected one of "memory", "bitcask", "lsm", "node", not "paper"/],
       ["upgrade", /upgrade needs --from COMMIT/],
       ["grow --from 3", /no other campaign takes it/],
@@ -35,7 +35,7 @@ Deno.test("campaign: a wrong command line is explained, with exit code 2", async
 Deno.test("campaign: --help lists the campaigns and the flags", async () => {
   const { code, out } = await run("--help");
   assertEquals(code, 0);
-  assertMatch(out, /deno task campaign kill .*\n.* flip .*\n.* stories [^]*--kills[^]*--bits/);
+  assertMatch(out, /deno task campaign kill .*\n.* flip .*\n.* histories [^]*--kills[^]*--bits/);
 });
 
 Deno.test("campaign flip: prints a table of how flipped bits were detected, and exits with 0 if none was missed", async () => {
@@ -46,12 +46,12 @@ Deno.test("campaign flip: prints a table of how flipped bits were detected, and 
   assertEquals(code, 0);
 });
 
-Deno.test("the command `campaign stories` runs random tests of a storage engine, and prints how many passed or a minimal failing sequence of steps", async () => {
-  const { code, out } = await run("stories --engine memory --stories 5");
-  assertMatch(out, /^memory: 5 stories from seed 1 ended well\nall is well, in /);
+Deno.test("the command `campaign histories` runs random tests of a storage engine, and prints how many passed or a minimal failing sequence of steps", async () => {
+  const { code, out } = await run("histories --engine memory --histories 5");
+  assertMatch(out, /^memory: 5 histories from seed 1 ended well\nall is well, in /);
   assertEquals(code, 0);
   const subject = naiveEngine("forgets to write removals");
-  const problem = await storyCampaign({ subject, stories: 300, seed: 1 });
+  const problem = await historyCampaign({ subject, histories: 300, seed: 1 });
   assertMatch(
     problem!,
     /^naive \(forgets .*\), seed 1, in world 0:\n {2}{"kind":"write".*}\n {2}{.*}\n.* shows /,

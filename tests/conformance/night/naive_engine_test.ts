@@ -4,7 +4,7 @@ import { CONTRACT } from "../../../storage/testing/contract.ts";
 import { FAULTS } from "../../../storage/testing/faults.ts";
 import { type EngineBug, naiveEngine } from "../../../storage/testing/naive_engine.ts";
 import { anyOperation } from "../../../storage/testing/operation.ts";
-import { stories } from "../../../storage/testing/histories.ts";
+import { histories } from "../../../storage/testing/histories.ts";
 import { simulatedWorld } from "../../../storage/testing/worlds.ts";
 import { testOnSimulatedDisks } from "../suite.ts";
 
@@ -52,7 +52,7 @@ for (const [bug, name] of Object.entries(PLANTED)) {
   });
 }
 
-/** A failing story of up to 60 steps must shrink to at most this many. */
+/** A failing history of up to 60 steps must shrink to at most this many. */
 const FEW = 6;
 
 for (
@@ -64,7 +64,7 @@ for (
   ] as const
 ) {
   Deno.test(`a failing random test of an engine that ${bug} is reduced to at most ${FEW} steps`, async () => {
-    const every = stories(naiveEngine(bug), simulatedWorld, anyOperation);
+    const every = histories(naiveEngine(bug), simulatedWorld, anyOperation);
     const { counterexample } = await fc.check(every, { seed: 1, numRuns: 300 });
     assert(counterexample, "no random test has failed");
     const [, operations] = counterexample;

@@ -1,4 +1,7 @@
-/** Backs up a whole cluster of real processes, destroys it, and restores it. */
+/**
+ * Backs up a cluster of real processes, destroys it, and restores it. The restored cluster must contain every write
+ * that was acknowledged before the backup, and must be able to change its membership.
+ */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { ClusterBackup } from "../../../cli/commands/backup.ts";

@@ -1,4 +1,7 @@
-/** The manual's way back to Redis, with a real node, redis-cli and redis-server. Skipped if Redis is not installed. */
+/**
+ * Tests the manual's procedure for migrating from denamo back to Redis, with a real node, redis-cli and redis-server.
+ * The data must arrive unchanged, or the procedure must fail visibly. Skipped if Redis is not installed.
+ */
 
 import { Buffer } from "node:buffer";
 import type { Redis } from "ioredis";

@@ -1,4 +1,7 @@
-/** `denamo import --from` copies a real redis-server into a real node. Skipped if Redis is not installed. */
+/**
+ * Tests `denamo import --from`, which copies a real redis-server into a real node. It must preserve types, databases
+ * and TTLs, and report whatever it cannot copy. Skipped if Redis is not installed.
+ */
 
 import { Buffer } from "node:buffer";
 import type { NodeClient } from "../../../cli/common/node_client.ts";

@@ -1,4 +1,7 @@
-/** Runs the tasks with which the README begins, and the task that compiles the program. */
+/**
+ * Tests the tasks that a new user runs first: `deno task cluster`, `learn`, `install` and `compile`. They must report
+ * failures clearly, and `cluster` must leave no node running, however it is terminated.
+ */
 
 import { existsSync } from "node:fs";
 import { dirname } from "node:path";

@@ -1,4 +1,7 @@
-/** Tests of commands whose standard streams are slow, non-blocking, closed or full. */
+/**
+ * Tests `denamo export` and `denamo import` with standard streams that are slow, non-blocking, closed or full. They
+ * must transfer every line exactly once, or exit with an error.
+ */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

@@ -1,6 +1,6 @@
 /**
- * Runs the examples of RLDB's README with denamo: the same commands, flags and files must give the same answers. Also
- * runs the examples in denamo's manual for adding, removing and replacing members.
+ * Runs the examples from the README of RLDB, denamo's predecessor: the same commands, flags and files must give the
+ * same results with denamo. Also runs the examples in denamo's manual for adding, removing and replacing members.
  */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

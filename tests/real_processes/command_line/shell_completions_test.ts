@@ -1,4 +1,7 @@
-/** Loads the scripts of `denamo completions` into real shells, and lets them complete command lines. */
+/**
+ * Loads the scripts that `denamo completions` prints into real shells, which must then complete commands, flags, values
+ * and paths.
+ */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { type Shell, SHELLS } from "../../../cli/completions.ts";

@@ -1,4 +1,4 @@
-/** Runs `denamo watch` against real processes. */
+/** Tests that `denamo watch` keeps reporting the changes of a key after the node that it connected to has died. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Fleet } from "../helpers/fleet.ts";

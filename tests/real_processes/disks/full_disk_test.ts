@@ -1,4 +1,7 @@
-/** A real node on a small file system that clients fill. */
+/**
+ * Lets clients fill the small file system of a real node. The node must refuse writes before they use its reserved
+ * space, and deletes and `denamo storage compact` must still work and free space.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,7 @@
-/** Checks what prefetches assume about Deno's threads. */
+/**
+ * Checks what disk prefetching assumes about Deno's thread pool: prefetches of one file run in parallel, and an fsync
+ * completes even if all of them hang.
+ */
 
 import { PREFETCH_THREADS } from "../../../storage/env/slow_reads.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

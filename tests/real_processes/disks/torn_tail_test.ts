@@ -1,3 +1,8 @@
+/**
+ * Restarts two of three killed nodes with a torn record at the end of their write-ahead logs. As soon as they report
+ * that they are ready, they must serve every key, although the third node is still down.
+ */
+
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Fleet } from "../helpers/fleet.ts";
 import { freePorts, tearLog, until } from "../helpers/harness.ts";

@@ -1,6 +1,6 @@
 /**
- * Follows the page "Start with one node" in an empty folder outside the checkout. Each machine of the page is a folder,
- * and free ports of this machine replace the page's addresses.
+ * Follows the manual's page "Start with one node" in an empty directory outside the checkout: its commands and programs
+ * must work as described. Directories replace the page's machines, and free local ports replace its addresses.
  */
 
 import { dirname } from "node:path";

@@ -1,4 +1,4 @@
-/** Runs the README's commands and its program, on other ports, and compares their output with the page. */
+/** Runs the README's commands and its example program on free ports. Their output must match what the README shows. */
 
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";

@@ -1,4 +1,7 @@
-/** Follows the tutorial in an empty folder outside the checkout. Only its ports are replaced, by free ones. */
+/**
+ * Follows the tutorial in an empty directory outside the checkout. Its code and commands must work as written; only the
+ * port numbers are replaced.
+ */
 
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";

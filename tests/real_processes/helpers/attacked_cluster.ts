@@ -1,4 +1,7 @@
-/** A cluster on a network with an attacker, and functions that do what the attacker does. */
+/**
+ * Provides a two-node cluster with a secret, in network namespaces, plus a third namespace for an attacker. Also
+ * provides the attacker's tools: functions that send raw bytes to a node, and a man-in-the-middle relay.
+ */
 
 import { connect, type ConnectionOptions } from "node:tls";
 import { concatBytes, decodeUtf8 } from "../../../storage/util/bytes.ts";

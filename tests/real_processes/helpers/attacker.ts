@@ -1,5 +1,6 @@
 /**
- * An attack on a node. This program connects to the node again and again, in one of several ways, until it is killed.
+ * A program that floods a node with connections until it is killed. `WAY` selects what each connection sends.
+ *
  * Usage: `attacker.ts WAY HOST PORT [SECRET-FILE]`
  */
 

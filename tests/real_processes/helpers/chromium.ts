@@ -1,3 +1,5 @@
+/** Finds an installed Chromium or Chrome for the tests that need a browser. */
+
 /** The path of Chromium; undefined if it is not installed. */
 export const CHROMIUM = (Deno.env.get("PATH") ?? "").split(":")
   .flatMap((directory) =>

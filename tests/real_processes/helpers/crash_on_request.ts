@@ -1,6 +1,6 @@
 /**
- * Runs `denamo server`, and makes an actor crash for each line of standard input, which has the actor's name. The
- * process ends when its input ends.
+ * Runs `denamo server` with crash injection: each line of standard input names an actor, which is then crashed. The
+ * process exits when its standard input is closed.
  */
 
 import { realEnvironment } from "../../../net/sockets/real_environment.ts";

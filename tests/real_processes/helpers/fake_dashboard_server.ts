@@ -1,8 +1,9 @@
 /**
- * Serves the dashboard with a made-up cluster behind it. So tests can show it large clusters, and problems that would
- * take long to bring about.
+ * Serves the real dashboard with fake cluster data, so that tests can display large clusters, and problems that would
+ * take long to reproduce.
  *
- * To look at the dashboard while you change it: `deno run -A tests/real_processes/helpers/fake_dashboard_server.ts down 8090`.
+ * To view the dashboard while you change it:
+ * `deno run -A tests/real_processes/helpers/fake_dashboard_server.ts down 8090`
  */
 
 import type { Explanation } from "../../../actors/admin_rules/explain_answer.ts";

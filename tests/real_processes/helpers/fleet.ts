@@ -1,4 +1,7 @@
-/** Launches the clusters of real processes for tests, campaigns and benchmarks. */
+/**
+ * Provides `Fleet`, which starts a cluster of real processes on this machine, and kills, stops and restarts its nodes.
+ * Tests, campaigns and benchmarks use it.
+ */
 
 import type { NodeStatus, PartitionsView, Preview } from "../../../actors/messages/operator_protocol.ts";
 import { Client } from "../../../mod.ts";

@@ -1,8 +1,9 @@
 /**
- * Starts real denamo processes on this machine, and uses them as a user would.
+ * Provides the basic tools of the real-process tests: starting denamo servers and commands as child processes, creating
+ * temporary directories, and waiting for conditions.
  *
- * These processes always end, even if the tests are killed. Each one has the flag `--stop-with-input`, and its
- * standard input is closed when the process that runs the tests ends.
+ * The servers exit even if the test runner is killed: they run with `--stop-with-input`, and their standard input is
+ * closed when the runner exits.
  */
 
 import { fileURLToPath } from "node:url";

@@ -1,6 +1,7 @@
 /**
- * A stand-in for JSR on loopback, which Deno uses if `JSR_URL` names it. It has this checkout as a release publishes
- * it. It also has the packages `@std`, which it makes from npm's `deno-std`, so they have no types.
+ * A local imitation of the JSR registry, which Deno uses if `JSR_URL` points to it. It serves this checkout as a
+ * release would publish it. It also serves the `@std` packages, which it builds from npm's `deno-std` and which
+ * therefore have no types.
  *
  * `deno run -A tests/real_processes/helpers/jsr_registry.ts` serves until Ctrl-C.
  */

@@ -1,4 +1,7 @@
-/** Runs the commands of `cli/docs/operate/`, the pages that tell operators how to run a cluster. */
+/**
+ * Extracts the code blocks from the operator's manual (`cli/docs/operate/`), and runs them on hosts that are network
+ * namespaces, so that tests execute exactly the documented commands.
+ */
 
 import { dirname } from "node:path";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,6 +1,6 @@
 /**
- * Simulates several machines on this one, each with its own address. They are network namespaces that a switch
- * connects. This needs Linux, and the tests must run as root.
+ * Provides several hosts on this machine, each with its own IP address. Each host is a network namespace, and a virtual
+ * switch connects them. This requires Linux and root.
  */
 
 import { denoRun, Running } from "./harness.ts";

@@ -1,9 +1,10 @@
 /**
- * Proxies between real nodes, so that a campaign can cut their connections. Each node tells the others the address
- * of its proxy. The proxies can hold up the traffic from one node to another, in each direction separately.
+ * TCP proxies between real nodes, with which tests and campaigns create network partitions. Each node advertises the
+ * address of its proxy, and the proxies can block the traffic between two nodes in each direction separately.
  *
- * Traffic that is held up is not refused. Its bytes wait, as after lost packets, until the connection is healed or
- * a node gives up. The first bytes of a connection tell which node opened it (`partition_proxies_preload.ts`).
+ * Blocked traffic is delayed rather than refused, as after packet loss: the bytes wait until the partition heals or a
+ * node closes the connection. The first bytes of a connection identify the node that opened it (see
+ * `partition_proxies_preload.ts`).
  */
 
 /** The first bytes that a node sends to a proxy. They are not passed on. */

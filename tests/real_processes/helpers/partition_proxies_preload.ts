@@ -1,6 +1,7 @@
 /**
- * Runs in a node before its program, and makes it tell the proxies of `partition_proxies.ts` who it is. Under TLS, they could not
- * see that otherwise. The query of this module's URL has the `mark` to send, and the `port` of each proxy.
+ * Preloaded into a node, this module makes the node identify itself at the start of each connection to a proxy of
+ * `partition_proxies.ts`. Under TLS, a proxy could not otherwise tell which node has connected. The query string of
+ * this module's URL contains the identifier to send (`mark`), and the `port` of each proxy.
  */
 
 const query = new URL(import.meta.url).searchParams;

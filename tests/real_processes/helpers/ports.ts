@@ -1,14 +1,17 @@
 /**
- * Ports for the processes that tests start.
+ * Allocates TCP ports for the processes that tests start.
  *
- * A port stays unused for a while after it was chosen: until its node has started, and while its node is down. So a
- * port that is free now may belong to another test. All tests on this machine therefore take their ports in turn from
- * one counter in a file. It comes back to a port only after {@link PORT_COUNT} other ports.
+ * An allocated port is unbound until its node has started, and while its node is down, so a port that is free now may
+ * belong to another test. All tests on this machine therefore allocate ports from one counter in a shared file. A port
+ * is reused only after {@link PORT_COUNT} other ports.
  */
 
 import { tmpdir } from "node:os";
 
-/** The ports are below the fixed ones of `tests/real_processes/command_line/deno_tasks_test.ts`, and below those of outgoing connections. */
+/**
+ * The ports are below the fixed ones of `tests/real_processes/command_line/deno_tasks_test.ts`, and below those of
+ * outgoing connections.
+ */
 const FIRST = 10_000;
 /** The ports just above a port stay unused, because `denamo cluster` counts upwards from its port. */
 const STRIDE = 5;

@@ -1,4 +1,7 @@
-"""The steps of `tests/real_processes/http/python_client_test.ts`. The module `recipes` has the code of the manual's page."""
+"""The steps that `tests/real_processes/http/python_client_test.ts` runs with the generated Python client.
+
+The first argument names the step. The module `recipes` contains the code blocks of the manual's page.
+"""
 
 import importlib
 import itertools

@@ -1,4 +1,4 @@
-/** Starts and reads a real redis-server, for the tests of import and export. */
+/** Starts a real redis-server and reads its contents, for the tests of import and export. */
 
 import type { Buffer } from "node:buffer";
 import { Redis } from "ioredis";

@@ -1,4 +1,4 @@
-/** An HTTP port without a node, set up as in a real cluster: it has TLS, and its clients must log in. */
+/** Opens an HTTP port that requires TLS and authentication, as in a secured cluster, but has no node behind it. */
 
 import { newAuthority, signedBy } from "../../../cli/common/certificates.ts";
 import { type Answerer, HttpPort, type HttpPortServices } from "../../../net/http/http_port.ts";

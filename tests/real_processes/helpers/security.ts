@@ -1,4 +1,4 @@
-/** Secures real nodes as the manual says: with a secret, a certificate, and a user for the application. */
+/** Secures real nodes as the manual describes: with a cluster secret, a TLS certificate, and an application user. */
 
 import { newAuthority, type Signed, signedBy } from "../../../cli/common/certificates.ts";
 import type { Client } from "../../../net/client/client.ts";

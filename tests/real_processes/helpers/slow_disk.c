@@ -1,5 +1,5 @@
-// A disk with latency, for LD_PRELOAD on Linux. slow_disk.ts builds this library, and defines LATENCY_US,
-// DELAYS_CACHED and DIRECTORY. Deno and RocksDB read their tables and logs with pread, on all threads.
+// An LD_PRELOAD library for Linux that adds latency to pread, with which Deno and RocksDB read their tables and logs
+// on all threads. slow_disk.ts builds it, and defines LATENCY_US, DELAYS_CACHED and DIRECTORY.
 
 #define _GNU_SOURCE
 #include <errno.h>

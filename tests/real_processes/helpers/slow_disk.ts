@@ -1,4 +1,7 @@
-/** Gives real processes a disk with latency. Reads of different threads overlap, as on an SSD. Needs Linux and `cc`. */
+/**
+ * Adds latency to the disk reads of real processes, through the `LD_PRELOAD` library in `slow_disk.c`. Reads from
+ * different threads overlap, as on an SSD. This requires Linux and `cc`.
+ */
 
 import { fileURLToPath } from "node:url";
 import { isInstalled, outputOf, Scratch } from "./harness.ts";

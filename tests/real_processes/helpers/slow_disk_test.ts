@@ -1,3 +1,8 @@
+/**
+ * Tests the helper `slow_disk.ts`: it must delay and count the synchronous and asynchronous reads of storage files, and
+ * leave other files alone.
+ */
+
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Running, Scratch } from "./harness.ts";
 import { buildSlowDisk, canSlowDisk } from "./slow_disk.ts";

@@ -1,8 +1,11 @@
 /**
- * The smoke test of a packaged denamo: `deno run -A tests/real_processes/helpers/smoke.ts COMMAND [ARGUMENT…]`. It uses the parts that
- * packaging can lose: child processes, modules that load late, the files of the dashboard, and the Lua interpreter.
+ * A smoke test for a packaged denamo. It exercises the parts that packaging can break: child processes, dynamically
+ * imported modules, the dashboard's files, and the Lua interpreter.
  *
- * The release runs it on each compiled file, also on Windows. `own_project_test.ts` runs it on the installed command.
+ * Usage: `deno run -A tests/real_processes/helpers/smoke.ts COMMAND [ARGUMENT…]`
+ *
+ * The release workflow runs it on each compiled executable, including those for Windows.
+ * `../packaging/night/jsr_package_test.ts` runs it on the installed command.
  */
 
 import { basename, resolve } from "node:path";

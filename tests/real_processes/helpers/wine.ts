@@ -1,7 +1,8 @@
 /**
- * Runs Deno's Windows build under Wine. `.ci/windows` prepares that build, and the variable `WINDOWS_DENO` names it.
+ * Runs Deno's Windows build under Wine. `.ci/windows` prepares that build, and `WINDOWS_DENO` contains its path.
  *
- * The checkout, the user's folder and the temporary folder all have a space in their paths.
+ * The paths of the checkout, the home directory and the temporary directory all contain a space, to expose quoting
+ * bugs.
  */
 
 import { cpSync, existsSync } from "node:fs";

@@ -1,10 +1,10 @@
 /**
- * Clients that write and read without pause, and record every acknowledged write.
+ * A workload of clients that write and read continuously, record every acknowledged write, and check that none is lost.
  *
- * Each client writes unique values to its own keys. A read must return exactly the value that was acknowledged. All
- * clients also share shopping carts. To add an item, a client reads a cart and writes it back with the context of the
- * read. Every acknowledged item must be in one of the siblings of its cart (DeCandia et al., "Dynamo", SOSP 2007,
- * section 4.4). A write that was not acknowledged may have happened or not.
+ * Each client writes unique values to its own keys, and a read must return exactly the acknowledged value. All clients
+ * also share shopping carts: to add an item, a client reads a cart and writes it back with the context of the read.
+ * Every acknowledged item must be in one of the siblings of its cart (DeCandia et al., "Dynamo", SOSP 2007, section
+ * 4.4). An unacknowledged write may or may not have taken effect.
  */
 
 import { Client, type GetResult } from "../../../net/api/client_mod.ts";

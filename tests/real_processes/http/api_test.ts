@@ -1,4 +1,7 @@
-/** Tests of a node's HTTP port with real requests. */
+/**
+ * Tests a node's HTTP API over real connections: health checks, metrics, the manual's examples, watches, TLS and
+ * authentication, and malformed or slow requests. Responses must conform to the OpenAPI document.
+ */
 
 import { fileURLToPath } from "node:url";
 import Ajv from "ajv/2020";

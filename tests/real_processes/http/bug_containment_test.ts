@@ -1,4 +1,7 @@
-/** A bug fails one HTTP request, and does not look like a mistake of the client. */
+/**
+ * Tests that a bug in the handling of an HTTP request is reported as an internal error with status 500, rather than as
+ * a client error.
+ */
 
 import { INTERNAL_ERROR } from "../../../actors/calls/bugs.ts";
 import { failed } from "../../../net/http/http_message.ts";

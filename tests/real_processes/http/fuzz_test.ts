@@ -1,8 +1,9 @@
 /**
- * Sends random requests to an HTTP port, valid ones and damaged ones.
+ * Fuzzes the HTTP port with valid and corrupted requests. Parsing must not depend on how the bytes are split, responses
+ * must be complete, and the port must keep serving other clients.
  *
- * `HTTP_FUZZ_RUNS=100000 deno task test tests/real_processes/http/fuzz_test.ts` runs for about an hour. If a run fails, the
- * message contains the smallest input that fails.
+ * A failure reports the smallest failing input. This longer run takes about an hour:
+ * `HTTP_FUZZ_RUNS=100000 deno task test tests/real_processes/http/fuzz_test.ts`
  */
 
 import fc from "fast-check";

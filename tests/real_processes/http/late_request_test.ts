@@ -1,4 +1,7 @@
-/** A pool may send its first request on a spare connection just as the port gives that connection up. */
+/**
+ * Tests a race: a connection pool sends the first request on an idle connection just as the server times that
+ * connection out with status 408. The request must not be executed, so that the client can safely retry it.
+ */
 
 import { HttpPort } from "../../../net/http/http_port.ts";
 import { idleNode } from "../../../net/http/testing/idle_node.ts";

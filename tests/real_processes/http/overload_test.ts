@@ -1,4 +1,7 @@
-/** More connections and uploads than the HTTP port has memory for. */
+/**
+ * Tests the HTTP port with more connections and uploads than its memory budget allows. The port must account for their
+ * memory, delay or reject the excess, and answer every request.
+ */
 
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";

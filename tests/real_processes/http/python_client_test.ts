@@ -1,4 +1,7 @@
-/** Generates a client for Python, and runs the manual's recipes with it, on nodes with a secret, users and TLS. */
+/**
+ * Generates a Python client from the OpenAPI document, and runs the manual's recipes with it against nodes with a
+ * cluster secret, users and TLS. The recipes must also work while two of five nodes are down.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { Fleet } from "../helpers/fleet.ts";

@@ -1,5 +1,7 @@
 /**
- * Tests of addresses with real processes: seeds with host names, members that move, and restores at new addresses.
+ * Tests that a cluster forms and serves requests with seeds that are host names, after its members move to other ports,
+ * and after a restore at new addresses (item 72 of `tests/FAULTS.md`). An empty node that starts at a member's address
+ * must not serve keys.
  */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

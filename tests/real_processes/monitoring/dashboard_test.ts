@@ -1,4 +1,7 @@
-/** Tests of the dashboard in a real browser. They are skipped on a machine without Chromium. */
+/**
+ * Tests the dashboard in a real browser, against fake cluster data and against real nodes: its layout, health report,
+ * charts, key browser and keyboard access. Skipped if Chromium is not installed.
+ */
 
 import { type Browser, chromium, type Page } from "playwright-core";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Unit tests of `cli/conf/alerts.yaml`, which promtool runs. */
+/**
+ * Tests the alerting rules in `cli/conf/alerts.yaml` with promtool. Each symptom must raise its own alert and no other,
+ * and a healthy node must raise none.
+ */
 
 import { fileURLToPath } from "node:url";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

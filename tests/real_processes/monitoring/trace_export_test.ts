@@ -1,4 +1,7 @@
-/** The export of traces with the real `fetch`, to a collector that speaks HTTP or HTTPS. */
+/**
+ * Tests the export of traces with the real `fetch`. Spans must reach an HTTPS collector only if its certificate is
+ * trusted, redirects must not be followed, and requests to an unresponsive server must time out.
+ */
 
 import { newAuthority, signedBy } from "../../../cli/common/certificates.ts";
 import { realEnvironment } from "../../../net/sockets/real_environment.ts";

@@ -1,5 +1,6 @@
 /**
- * Tests of clusters on machines that have only IPv6 addresses, are reached by name, or are behind a forwarded port.
+ * Tests that nodes form a cluster if they have only IPv6 addresses, are addressed by host name, or are behind a
+ * forwarded port.
  */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Tests of nodes behind a load balancer or a proxy. */
+/**
+ * Tests nodes behind a load balancer or a reverse proxy. Readiness checks must tell which nodes can serve, a request
+ * must be able to address a specific member, and the dashboard must work under a path prefix in nginx.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,7 @@
-/** Tests of actors that crash: the process restarts them, counts the restarts, and ends if there are too many. */
+/**
+ * Crashes the actors of a real node. The node must restart them, resume serving within a second, and count the
+ * restarts; after too many restarts it must exit.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { INTENSITY } from "../../../actors/node/tree.ts";

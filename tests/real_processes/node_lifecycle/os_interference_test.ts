@@ -1,6 +1,6 @@
 /**
- * Tests of what the operating system and other programs do to a node: port scanners, a limit on open files, a log
- * that nobody reads, and a signal right after the start.
+ * Tests that a node copes with port scanners, exhausted file descriptors, log output that nobody reads, and a SIGTERM
+ * right after its start (items 66 to 69 of `tests/FAULTS.md`).
  */
 
 import { connect } from "node:net";

@@ -1,6 +1,6 @@
 /**
- * Tests of what a node refuses: data directories that it cannot use, clusters with other settings, and connections
- * with another protocol.
+ * Tests that a node refuses, with a clear error, to start with an unusable data directory or configuration, to join a
+ * cluster with different settings, and to accept connections with an incompatible protocol.
  */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

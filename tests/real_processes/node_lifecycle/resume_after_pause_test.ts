@@ -1,4 +1,7 @@
-/** A process is stopped with SIGSTOP, or cut off. Afterwards it must answer what it has run, and run nothing old. */
+/**
+ * Pauses a node with SIGSTOP, or briefly partitions it from the network. Afterwards the node must reply to the commands
+ * that it has executed, and must not execute stale ones, which their clients may have retried on another node.
+ */
 
 import { once } from "node:events";
 import { connect } from "node:net";

@@ -1,4 +1,7 @@
-/** Restarts real processes in turn, under load at all three ports. `RESTARTS=12` makes more restarts. */
+/**
+ * Performs a rolling restart under load on the native, Redis and HTTP ports. No call may fail or be applied twice. Set
+ * `RESTARTS=12` for more restarts.
+ */
 
 import { Cluster, Redis } from "ioredis";
 import { BALANCER_MS } from "../../../actors/calls/timeouts.ts";

@@ -1,4 +1,7 @@
-/** What a service manager, a load balancer and a health probe see of real nodes. */
+/**
+ * Tests the exit codes and health checks on which service managers and load balancers rely. A node must not report that
+ * it is ready too early, and a removed node must exit with a code that prevents its restart.
+ */
 
 import { Client } from "../../../mod.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";

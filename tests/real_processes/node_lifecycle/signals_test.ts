@@ -1,6 +1,6 @@
 /**
- * Tests of signals. SIGTERM lets a node finish its open requests, and a second SIGTERM ends it at once. SIGSTOP
- * pauses a node while the others go on.
+ * Tests how nodes react to signals. SIGTERM must let a node finish its requests in flight, and a second SIGTERM must
+ * terminate it immediately. While SIGSTOP pauses one node, the others must keep serving.
  */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

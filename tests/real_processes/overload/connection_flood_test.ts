@@ -1,4 +1,7 @@
-/** Floods the ports of a real node with more connections than it has file descriptors. */
+/**
+ * Floods the ports of a real node with more connections than it has file descriptors. Writes, the other ports and the
+ * connections between members must keep working (item 67 of `tests/FAULTS.md`).
+ */
 
 import { Client } from "../../../mod.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

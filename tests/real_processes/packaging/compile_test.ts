@@ -1,3 +1,8 @@
+/**
+ * Tests `cli/tools/compile.ts`, which builds the standalone executables. It must include the right files for each
+ * platform, discard an executable that does not run, and explain its failures.
+ */
+
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { LICENCES } from "../../../cli/commands/version.ts";
 import { compile, type CompileOptions, TARGETS } from "../../../cli/tools/compile.ts";

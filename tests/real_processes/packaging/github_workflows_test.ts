@@ -1,4 +1,7 @@
-/** Checks the workflows in `.github/workflows`. Only GitHub can run them, so these tests only read them. */
+/**
+ * Checks the workflows in `.github/workflows` without GitHub: they must pass actionlint, run the required tests, and
+ * publish with minimal privileges.
+ */
 
 import { cpSync } from "node:fs";
 import { parse } from "@std/yaml";

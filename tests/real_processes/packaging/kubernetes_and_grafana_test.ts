@@ -1,3 +1,8 @@
+/**
+ * Type-checks the Kubernetes manifests and the Grafana dashboard in `cli/conf/` against TypeScript definitions of their
+ * schemas.
+ */
+
 import { fileURLToPath } from "node:url";
 import { parseAll } from "@std/yaml";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Redis clients in their latest versions, without special options, use a cluster of three processes. */
+/**
+ * Tests current versions of ioredis, node-redis, redis-py and Redis's command-line tools, with default options, against
+ * three real nodes. The libraries must fail over through Sentinel when their node is killed.
+ */
 
 import { Redis } from "ioredis";
 import { createClient, createSentinel } from "redis";

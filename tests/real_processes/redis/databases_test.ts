@@ -1,4 +1,7 @@
-/** Real Redis clients use the databases of a node, and read its figures. */
+/**
+ * Tests numbered Redis databases with real clients. Databases must be isolated from each other, and redis-cli's
+ * `--scan`, `--bigkeys` and `--stat` must work.
+ */
 
 import { Redis } from "ioredis";
 import { Node } from "../../../net/server/node.ts";

@@ -1,4 +1,6 @@
-/** Redis itself and denamo run the same Lua scripts, and must reply with the same bytes. */
+/**
+ * Differential tests of Lua scripting: Redis 7.0 and denamo run the same scripts, and must reply with the same bytes.
+ */
 
 import { evaluate, SCRIPT_ARGUMENTS } from "../../../net/redis/lua/testing/run.ts";
 import { encodeCommand } from "../../../net/redis/testing/redis_client.ts";

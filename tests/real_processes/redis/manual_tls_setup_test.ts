@@ -1,4 +1,7 @@
-/** Follows the section "Redis clients" of the manual on two simulated machines. */
+/**
+ * Follows the manual's section "Redis clients" in two network namespaces. A remote redis-cli must be able to connect
+ * with TLS, and must be refused without it.
+ */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { isInstalled, Scratch } from "../helpers/harness.ts";

@@ -1,4 +1,7 @@
-/** What a connection gets before its login, and TLS at the Redis port. */
+/**
+ * Tests that unauthenticated connections are strictly limited in how long they stay open and how much they may send.
+ * Also tests TLS on the Redis port, and when that port accepts a password without TLS.
+ */
 
 import { Redis } from "ioredis";
 import { once } from "node:events";

@@ -1,4 +1,7 @@
-/** Follows the sections on certificates and on the user for Prometheus in the manual on two simulated machines. */
+/**
+ * Follows the manual's sections on certificates and on the Prometheus user, in two network namespaces. The certificates
+ * must share one certificate authority, and curl and Prometheus must be able to connect as documented.
+ */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { isInstalled, ROOT, Scratch } from "../helpers/harness.ts";

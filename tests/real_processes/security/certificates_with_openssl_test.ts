@@ -1,4 +1,7 @@
-/** Checks the files of `denamo certificate new` with OpenSSL, as strictly as Python 3.13 does. */
+/**
+ * Tests that the certificates from `denamo certificate new` pass OpenSSL's strict verification, which Python 3.13
+ * enables by default.
+ */
 
 import { RealTerminal } from "../../../cli/common/terminal.ts";
 import { run } from "../../../cli/run.ts";

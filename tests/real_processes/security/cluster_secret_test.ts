@@ -1,4 +1,7 @@
-/** Tests of a cluster that other machines can reach, so that it needs a secret. */
+/**
+ * Tests the cluster secret. A node that other machines can reach must require one, weak secrets must be rejected, and
+ * clients and nodes without the secret must be refused.
+ */
 
 import { hkdfSync, X509Certificate } from "node:crypto";
 import { createCredentials } from "../../../net/sockets/credentials.ts";

@@ -1,4 +1,7 @@
-/** Commands that root runs on the files of a service. */
+/**
+ * Tests the commands that root runs on the files of a denamo service. The service account must keep access to its
+ * files, and no other user may be able to redirect root's writes, for example with a symbolic link.
+ */
 
 import { existsSync, lchownSync, readdirSync } from "node:fs";
 import { RESTORING } from "../../../actors/node/path_guard.ts";

@@ -1,4 +1,7 @@
-/** A user with prefixes learns nothing about other keys, at any port. */
+/**
+ * Tests users whose permissions are limited to key prefixes. They must learn nothing about other keys through any port,
+ * and changed permissions must apply to open connections.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { RealNetwork } from "../../../net/sockets/network.ts";

@@ -1,4 +1,7 @@
-/** Tests that another account on a node's machine can neither run code in denamo, nor make root run it. */
+/**
+ * Tests that another account on a node's machine can neither run code in the denamo process, through the debugger or a
+ * planted package, nor make root run such code.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import {

@@ -1,6 +1,6 @@
 /**
- * Tests of attackers on the network. They try to use a cluster without its secret, or to keep its clients and members
- * from connecting.
+ * Attacks a cluster from another network namespace. An attacker without the cluster secret must be unable to use the
+ * cluster, or to prevent its clients and members from connecting.
  */
 
 import { concatBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";

@@ -1,4 +1,7 @@
-/** Tests of secrets and certificates that change while nodes serve. */
+/**
+ * Tests that the cluster secret and TLS certificates can be rotated while nodes serve requests, and that the old secret
+ * is refused afterwards.
+ */
 
 import { X509Certificate } from "node:crypto";
 import { connect } from "node:tls";

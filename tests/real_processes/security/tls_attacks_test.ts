@@ -1,4 +1,7 @@
-/** Attacks on TLS itself, at the three ports of a node and on the connections that denamo opens. */
+/**
+ * Tests attacks on the TLS layer, on a node's native, HTTP and Redis ports and on denamo's outgoing connections. A peer
+ * must be unable to make denamo buffer unbounded input, or to obtain credentials with an untrusted certificate.
+ */
 
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";

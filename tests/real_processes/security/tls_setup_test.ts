@@ -1,4 +1,7 @@
-/** Common ways to set up TLS, and common mistakes, at the ports of a real node. */
+/**
+ * Tests common TLS setups and mistakes against a real node. A combined PEM file must be accepted, and a client that
+ * uses the wrong port or an unneeded secret must get an error that names the cause.
+ */
 
 import { newAuthority, signedBy } from "../../../cli/common/certificates.ts";
 import { Client } from "../../../net/client/client.ts";

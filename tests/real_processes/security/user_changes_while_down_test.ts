@@ -1,4 +1,7 @@
-/** A member that was down during a change of users, at all three ports; and requests that wait during one. */
+/**
+ * Tests that a removed user cannot regain access through a member that was down or paused during the removal, on any
+ * port, or through a request that was still waiting. A joining node must not bring its own users into the cluster.
+ */
 
 import type { Role } from "../../../actors/admin_rules/users.ts";
 import type { NodeServices } from "../../../actors/node/wiring.ts";

@@ -1,4 +1,7 @@
-/** A user is removed while its HTTP request is under way. */
+/**
+ * Removes a user while that user's HTTP request is in flight. A write that has not yet started must not be executed,
+ * and the user's idle connections must be closed.
+ */
 
 import { once } from "node:events";
 import { connect } from "node:net";

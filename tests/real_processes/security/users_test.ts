@@ -1,4 +1,7 @@
-/** Tests of users, who know a password but not the secret of the cluster. */
+/**
+ * Tests users, who authenticate with a password instead of the cluster secret. Every node must allow a user exactly
+ * what the user's role permits, until the user is removed.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

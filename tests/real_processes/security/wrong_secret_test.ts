@@ -1,5 +1,6 @@
 /**
- * A member that restarts with another secret, or with none. Both sides must name the cause, and give fitting advice.
+ * Restarts a member with a different cluster secret, or with none. Both that member and the rest of the cluster must
+ * report the cause, and recommend the right fix.
  */
 
 import { Client } from "../../../net/client/client.ts";

@@ -1,6 +1,7 @@
 /**
- * The promises of the test cluster's `kill` and `cutOff`: after they resolve, calls on the majority's side succeed.
- * `FAULT_RUNS` sets the number of clusters for each kind of fault (default 3, which hits each node once).
+ * Tests `kill` and `cutOff` of the test cluster that denamo offers to applications: once their promises resolve, calls
+ * to the remaining majority must succeed. `FAULT_RUNS` sets the number of clusters for each kind of fault (default 3,
+ * so that each node fails once).
  */
 
 import { Cluster, type ClusterOptions } from "../../../net/api/testing_mod.ts";

@@ -1,6 +1,7 @@
 /**
- * An ordinary application against the test cluster on the real clock: it uses real timers, `crypto.subtle`, `fetch` and
- * ioredis, none of which a simulation supports. `APPLICATION_RUNS=20` repeats the test.
+ * Tests that an ordinary application survives a killed node and a network partition in the test cluster, on the real
+ * clock. The application uses real timers, `crypto.subtle`, `fetch` and ioredis, none of which a simulation supports.
+ * Set `APPLICATION_RUNS=20` to repeat the test.
  */
 
 import { Redis } from "ioredis";

@@ -1,4 +1,7 @@
-/** The faults of the test cluster, in a simulation and on the real clock, and what its disposal leaves behind. */
+/**
+ * Tests fault injection in the test cluster that denamo offers to applications, both in a simulation and on the real
+ * clock. Disposing of the cluster must leave no timer, socket or file behind.
+ */
 
 import { DenamoError } from "../../../mod.ts";
 import { Cluster, type ClusterOptions } from "../../../net/api/testing_mod.ts";

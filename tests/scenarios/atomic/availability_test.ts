@@ -1,4 +1,8 @@
-/** Atomic changes go on wherever a majority of a key's owners lives, and fail quickly where none does. */
+/**
+ * Tests the availability of atomic changes when a leader fails, a link breaks or a disk hangs (items 78 to 80 of
+ * `tests/FAULTS.md`). Changes must succeed again within 5 s wherever a majority of the key's owners is reachable, and
+ * must fail quickly elsewhere.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";

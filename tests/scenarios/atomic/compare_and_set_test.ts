@@ -1,4 +1,8 @@
-/** The atomic calls of the client, with a whole cluster. `locks_test.ts` tests the locks. */
+/**
+ * Tests the client's atomic calls (`compareAndSet`, `updateAtomically` and `increment`) against a simulated cluster.
+ * Racing clients must lose no change, and no change may be applied twice if a response is lost or a message is
+ * duplicated. `locks_test.ts` tests the locks.
+ */
 
 import { RequestBuilder } from "../../../net/client/request_builder.ts";
 import type { Client } from "../../../net/client/client.ts";

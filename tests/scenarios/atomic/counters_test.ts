@@ -1,9 +1,12 @@
-/** Counters, with a whole cluster. */
+/**
+ * Tests atomic counters under concurrent clients, random faults and duplicated messages. No acknowledged increment may
+ * be lost, and no increment may count twice.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
-import { failureOf, nodeName, onStage } from "../helpers/stage.ts";
+import { failureOf, nodeName, onStage, replicasOf } from "../helpers/stage.ts";
 
 Deno.test("60 concurrent increments by three clients all count, and each returns a different number", () =>
   onStage({ nodes: 4 }, async ({ cluster }) => {
@@ -72,4 +75,30 @@ Deno.test("an increment counts once if messages between nodes arrive twice", () 
     }
     const client = await cluster.connect();
     for (let n = 1; n <= 60; n++) assertEquals(await client.increment("visits"), n);
+  }));
+
+Deno.test("a failed write that expires on one replica does not take later increments with it (seed 9405137)", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const [leader, ...followers] = await replicasOf(await cluster.connect(), "k");
+    const isolated = await cluster.connect({ to: [leader!] });
+    const client = await cluster.connect({ to: followers });
+    await isolated.increment("k");
+    const read = await isolated.get("k", { linearizable: true });
+    for (const follower of followers) {
+      Object.assign(world.network.link(nodeName(leader!), nodeName(follower)), {
+        delayMinMs: 100,
+        delayMaxMs: 100,
+      });
+    }
+    const failing = failureOf(isolated.compareAndSet("k", "100", { context: read.context, ttlMs: 8_000 }));
+    await sleep(150); // the leader has read the key, and its write is on the way to the followers
+    world.network.partition([nodeName(leader!)], followers.map(nodeName));
+    assert(!(await failing).definite);
+    assert((await isolated.get("k", { r: 1 })).texts().includes("100"), "the write has reached one replica");
+    await sleep(15_000);
+    assertEquals(await client.increment("k"), 2);
+    world.heal();
+    await sleep(10_000);
+    assertEquals((await client.get("k", { r: 3 })).texts(), ["2"]);
+    assertEquals(await isolated.increment("k"), 3);
   }));

@@ -1,4 +1,7 @@
-/** Atomic changes of keys that are hot, large, many, collected, or have siblings. */
+/**
+ * Tests that atomic changes stay correct and available in demanding cases: a hot key, thousands of keys at once, values
+ * of several megabytes, slow links, a key whose tombstone was garbage-collected, and a key with siblings.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";

@@ -1,4 +1,7 @@
-/** An atomic read fetches a large value from one replica, and only versions from the others. */
+/**
+ * Tests that an atomic read fetches a large value from only one replica, and just the versions from the others. The
+ * read must still return the newest value if that replica is stale, damaged or unreachable.
+ */
 
 import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import { decodeObject } from "../../../actors/dynamo/object/codec.ts";

@@ -1,4 +1,7 @@
-/** Atomic changes while the actors of the leader crash, and while disks are full. */
+/**
+ * Tests atomic changes while the leader's actors crash, and while disks are full. No increment may count twice and no
+ * call may hang, and another owner must take over from a leader that has no disk space.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";

@@ -1,4 +1,8 @@
-/** The locks of the client, with a whole cluster. */
+/**
+ * Tests the client's distributed locks against a simulated cluster, with pauses, network partitions and wrong clocks.
+ * At most one client may hold a lock at a time, a holder that loses its lease must notice the loss (item 82 of
+ * `tests/FAULTS.md`), and waiting clients must not starve.
+ */
 
 import { LOCKS_DATABASE } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Client } from "../../../net/client/client.ts";

@@ -1,3 +1,9 @@
+/**
+ * Tests atomic changes after most owners of a partition have lost its latest term (the leader's promise, as in Raft)
+ * through disaster recovery, a restore or a forced removal. A hint that was written in the lost term must not undo a
+ * change that is acknowledged later. The scenarios are in `tests/scenarios/helpers/lost_terms.ts`.
+ */
+
 import * as termModule from "../../../actors/dynamo/atomic/term.ts";
 import { NO_TERM } from "../../../actors/dynamo/object/winner.ts";
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
@@ -26,8 +32,8 @@ Deno.test(
 
 testWithSubstitutes("planted bug: terms count from 1, and a hint undoes a change", async () => {
   substitute(termModule, () => ({ minTermAt: () => NO_TERM }));
-  for (const story of [afterRecover, afterRestore, afterForceRemove]) {
-    await assertRejects(story, Error, UNDONE);
+  for (const scenario of [afterRecover, afterRestore, afterForceRemove]) {
+    await assertRejects(scenario, Error, UNDONE);
   }
 });
 
@@ -35,6 +41,6 @@ testWithSubstitutes(
   "planted bug: a backfilled copy keeps the old leader's term, and a hint undoes a change",
   async () => {
     substituteMethod(Partitions.prototype, "mayHaveLostTerm", () => () => false);
-    for (const story of [afterRestore, afterForceRemove]) await assertRejects(story, Error, UNDONE);
+    for (const scenario of [afterRestore, afterForceRemove]) await assertRejects(scenario, Error, UNDONE);
   },
 );

@@ -1,4 +1,7 @@
-/** Atomic changes in clusters of every shape, and while members come and go. */
+/**
+ * Tests atomic changes in clusters of various shapes, and while members join, leave, are replaced or are restored from
+ * backups. Of several racing clients exactly one must win, and no two increments may return the same number.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { restore } from "../../../actors/node/offline/restore.ts";

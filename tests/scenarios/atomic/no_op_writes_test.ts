@@ -1,4 +1,8 @@
-/** A write that finds nothing to do ends the failed changes of its key (`actors/dynamo/atomic/leader.ts`). */
+/**
+ * Tests atomic writes that change nothing, such as a `DEL` of an absent key (`actors/dynamo/atomic/leader.ts`). Such a
+ * write must still prevent earlier failed changes of its key from taking effect later. It must also be cheap, and
+ * succeed on a full disk.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

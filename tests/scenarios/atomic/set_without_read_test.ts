@@ -1,4 +1,8 @@
-/** A SET that skips the leader's read: what it saves, what it keeps, and its price in the list of exceptions. */
+/**
+ * Tests blind SETs, which do not depend on the key's previous value, so that the leader skips reading from the other
+ * owners. They must save a round trip, and must still supersede changes that the leader's copy has missed. In return
+ * they end in doubt for 300 ms after the leader loses its majority, as `cli/docs/reference/exceptions.md` states.
+ */
 
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";

@@ -1,4 +1,7 @@
-/** Two clients send the same call for each of 100 keys at the same moment. Only one of them may win each key. */
+/**
+ * Tests conditional writes that race: two clients send the same call for each of 100 keys at the same moment. Exactly
+ * one client must win each key (item 81 of `tests/FAULTS.md`).
+ */
 
 import { letEveryNodeLead } from "../../sim/planted/race.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";

@@ -1,6 +1,7 @@
 /**
- * The term of a partition is stored like any other object, so repair, moves and backups carry it. But it is no data:
- * clients and operators must never see it, and it must not make an empty node look used.
+ * Tests the record that holds a partition's term, the promise under which a leader orders atomic changes. The record is
+ * stored like any other object, so repairs, partition moves and backups must carry it. But it is not user data: clients
+ * and operators must never see it, and a node that holds only terms must count as empty (item 83 of `tests/FAULTS.md`).
  */
 
 import * as rangeModule from "../../../actors/key_lister/range.ts";

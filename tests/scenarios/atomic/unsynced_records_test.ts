@@ -1,4 +1,8 @@
-/** Atomic calls while a full disk has swallowed the reserve, and a store holds a record that is not durable. */
+/**
+ * Tests atomic calls when a disk is so full that even its reserved space is gone, and the store holds a record that it
+ * could not make durable. No atomic read may observe that record until it is synced, and the healthy owners must keep
+ * serving the key (items 36 and 38 of `tests/FAULTS.md`).
+ */
 
 import { CommitGroups } from "../../../actors/replica_store/commit_groups.ts";
 import { Records } from "../../../actors/replica_store/records.ts";

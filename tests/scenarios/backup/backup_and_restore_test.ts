@@ -1,4 +1,8 @@
-/** Nodes are restored from backups, in a cluster that still runs, and in one that has lost all its nodes. */
+/**
+ * Nodes are backed up while they run, and are restored either into the running cluster or, after the loss of all nodes,
+ * as a new cluster. A restored node must never cause a stale read, and a restored cluster must have the data of all its
+ * backups and stay separate from the original cluster.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";

@@ -1,4 +1,8 @@
-/** What a set of backups from different times loses or revives, and that `backup` and `restore` say so. */
+/**
+ * If the nodes of a cluster are backed up at different times, a restore can lose a write or resurrect a deleted key.
+ * The tests show when this happens, and check that `backup` and `restore` warn in those cases and not for a safe set of
+ * backups.
+ */
 
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";

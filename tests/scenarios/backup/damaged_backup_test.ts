@@ -1,4 +1,7 @@
-/** Damaged backups and data directories of a cluster that has collected tombstones. */
+/**
+ * Backups and data directories are damaged after the cluster has garbage-collected its tombstones. `restore` and the
+ * other offline commands must report the damage, keep all readable data, and resurrect no deleted key.
+ */
 
 import { examineSurvivor } from "../../../actors/node/offline/recover.ts";
 import { run } from "../../../cli/run.ts";

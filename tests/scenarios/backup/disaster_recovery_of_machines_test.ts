@@ -1,4 +1,8 @@
-/** The way back from the loss of most machines, and the first set-up: both end with `rebalance`. */
+/**
+ * After most machines of a cluster are lost, `denamo recover` makes a smaller cluster of the survivors. That cluster
+ * must keep serving with fewer replicas until new machines have joined and `rebalance` has restored full replication.
+ * One test covers the initial setup of a cluster, which can also require a `rebalance`.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { onStage, statusOf } from "../helpers/stage.ts";

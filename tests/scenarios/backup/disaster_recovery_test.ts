@@ -1,4 +1,8 @@
-/** `denamo recover` makes a new cluster of the survivors of a lost majority. */
+/**
+ * After a majority of the members is lost, `denamo recover` makes a new cluster of the survivors. It must keep all data
+ * that the survivors hold, change nothing if its preconditions are not met, and be safe to repeat after a crash. The
+ * scenarios are defined in `tests/scenarios/helpers/disaster_recovery.ts`.
+ */
 
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import {

@@ -1,4 +1,7 @@
-/** `import` and `export` in an outage, and why the client's own retries cannot replace `cli/common/with_retries.ts`. */
+/**
+ * `import` and `export` must outlast an outage of the cluster without writing duplicates. The tests also show why these
+ * commands need `cli/common/with_retries.ts`: the client's own retries give up on some writes whose outcome is unknown.
+ */
 
 import { REQUEST, TIMEOUT_MS, withRetries } from "../../../cli/common/with_retries.ts";
 import { run } from "../../../cli/run.ts";

@@ -1,4 +1,7 @@
-/** `import --if-absent` brings back missing keys, and overwrites nothing that the application has written. */
+/**
+ * `import --if-absent` must restore missing keys without overwriting anything that the application has written, even if
+ * the application writes concurrently.
+ */
 
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";

@@ -1,4 +1,7 @@
-/** An abort or `close` ends a call only when the call can no longer undo a later one. */
+/**
+ * When a write is aborted or its client is closed, the call must not return until the write can no longer take effect.
+ * Otherwise the abandoned write could overwrite a later one.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { Router } from "../../../net/client/router.ts";

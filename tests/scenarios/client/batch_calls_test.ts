@@ -1,4 +1,7 @@
-/** Calls for many keys at once. */
+/**
+ * Tests the client's calls for many keys at once, such as `setMany`. Each key must get its own result, writes of the
+ * same key must keep their order, and an error must report the results of the keys that succeeded.
+ */
 
 import { BatchError, DenamoError, type GetResult } from "../../../net/api/client_mod.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";

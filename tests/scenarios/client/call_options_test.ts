@@ -1,4 +1,7 @@
-/** Checks, for every call of the client, the `cause` of an abort and the `trace` function of `connect`. */
+/**
+ * Checks two options for every call of the client. An aborted call must reject with the signal's reason as its `cause`,
+ * and the `trace` function given to `connect` must be invoked once per call and never for background work.
+ */
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Client } from "../../../net/client/client.ts";

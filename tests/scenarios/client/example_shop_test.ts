@@ -1,6 +1,7 @@
 /**
- * A shop as the manual describes it, with sessions, carts and a counter. Each node in turn is killed, hangs
- * or is cut off from the others. No acknowledged write is lost or undone, and calls stay fast.
+ * Runs the shop application that the manual describes, with sessions, carts and a counter, while each node in turn is
+ * killed, hangs, or is isolated by a network partition. No acknowledged write may be lost or undone, and calls must
+ * stay fast.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

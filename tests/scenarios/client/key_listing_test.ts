@@ -1,4 +1,7 @@
-/** The keys of a whole cluster are listed, whatever happens to its nodes. */
+/**
+ * A listing of a cluster's keys must return every live key exactly once, even while nodes are down, have lost data, or
+ * are joining. If the listing cannot be complete, it must fail rather than omit keys.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

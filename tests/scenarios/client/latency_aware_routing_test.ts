@@ -1,4 +1,7 @@
-/** A client that discovers the cluster sends its calls to the fastest nodes. */
+/**
+ * A client that discovers the nodes of its cluster must send its calls to the nodes that respond fastest. It must avoid
+ * distant zones and stalling nodes, and use a slow node again once that node has recovered.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { Channel } from "../../../net/wire/channel.ts";

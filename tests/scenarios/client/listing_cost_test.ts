@@ -1,4 +1,7 @@
-/** Listings and expiry read in proportion to their answers. These tests count what the engines return. */
+/**
+ * The work of a listing, or of expiring keys, must be proportional to the size of the result rather than the size of
+ * the store. The tests count the data that the storage engines return.
+ */
 
 import type { ScanPage } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";

@@ -1,6 +1,6 @@
 /**
- * An application keeps working while a node hangs, is cut off, has not joined yet, or is dead, because its client
- * uses the other nodes.
+ * When a node hangs, is isolated by a network partition, has not joined yet, or is dead, the client must fail over to
+ * the other nodes, so that calls succeed with little delay. A call that cannot reach a quorum must fail quickly.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** A client with `failFast: false`, and a whole cluster. `net/client/retrier_test.ts` tests the pauses. */
+/**
+ * A client with `failFast: false` must retry its calls until an outage of the cluster ends or its timeout expires, and
+ * must never apply a change twice. `net/client/retrier_test.ts` tests the backoff between retries.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import type { DenamoError } from "../../../net/client/errors.ts";

@@ -1,4 +1,7 @@
-/** Tests of the client: the requests that it refuses, and the nodes that it chooses. */
+/**
+ * The client must reject invalid arguments, and must send each request to an owner of its key where possible, but never
+ * to a node of another cluster. One test checks how the client's limit on requests in flight grows.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

@@ -1,4 +1,7 @@
-/** The values and keys of a program, and its siblings, with a whole cluster. */
+/**
+ * Checks how the client encodes and decodes keys and values, against a simulated cluster. Every read must return a
+ * value as it was written, including its type, and every result must have the shape that the manual documents.
+ */
 
 import type { Updater } from "../../../net/client/client_options.ts";
 import type { Value } from "../../../net/client/values.ts";

@@ -1,6 +1,6 @@
 /**
- * Watches under random faults. No watcher may go back to an older state, and 10 seconds after the faults have ended,
- * every watcher must show what a quorum read shows. `WATCH_SEEDS=11-20` plays the seeds 11 to 20.
+ * Clients watch keys while random faults occur. No watcher may go back to an older state, and 10 seconds after the
+ * faults have ended, every watcher must show what a quorum read returns. `WATCH_SEEDS=11-20` runs the seeds 11 to 20.
  */
 
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";

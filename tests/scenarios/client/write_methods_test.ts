@@ -1,4 +1,7 @@
-/** The methods `put`, `set`, `update` and `delete` of the client, with a whole cluster. */
+/**
+ * Tests the client's methods `put`, `set`, `update` and `delete` against a simulated cluster. Each method must replace
+ * exactly the values that it is documented to replace, and concurrent updates must not be lost.
+ */
 
 import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

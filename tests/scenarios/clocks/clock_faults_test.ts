@@ -1,4 +1,8 @@
-/** Wrong clocks, and processes that were suspended: FAULTS 33 to 35. */
+/**
+ * Tests wall clocks that jump or drift, and processes that are suspended and resumed (items 33 to 35 of
+ * `tests/FAULTS.md`). No write may be lost and nothing may time out early. A resumed node must neither execute overdue
+ * requests nor return outdated values.
+ */
 
 import { decodeSeen } from "../../../actors/dynamo/object/context.ts";
 import { createVersion } from "../../../actors/dynamo/object/object.ts";

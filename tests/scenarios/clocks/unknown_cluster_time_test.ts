@@ -1,4 +1,7 @@
-/** After a blackout, two of three nodes start with clocks 10 s apart, so neither knows the cluster's time. */
+/**
+ * Tests nodes that cannot agree on the time: after a power failure, two of three nodes start with clocks that are 10 s
+ * apart. They cannot tell whether a value has expired, so every port must serve only values without a time to live.
+ */
 
 import { type SendToNode, simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

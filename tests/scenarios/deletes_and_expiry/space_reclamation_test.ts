@@ -1,4 +1,7 @@
-/** The space of deleted and expired values comes back, and a node with a full disk recovers by itself. */
+/**
+ * Tests that deleted and expired values, moved partitions and delivered hints free their disk space, even without
+ * further writes. A node with a full disk must accept deletes, and recover without an operator.
+ */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";

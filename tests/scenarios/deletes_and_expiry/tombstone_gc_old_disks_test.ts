@@ -1,4 +1,7 @@
-/** Nodes start from older copies of their disks after tombstones were collected. No deleted value may come back. */
+/**
+ * Tests nodes that start from an older copy or snapshot of their disk after tombstones were garbage-collected. No
+ * deleted value may reappear.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

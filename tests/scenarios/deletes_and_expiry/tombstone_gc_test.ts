@@ -1,6 +1,7 @@
 /**
- * Tombstones are collected when no older value can come back any more (FAULTS 61). After that, no old hint and no old
- * disk may bring back a deleted value or its tombstone (Riak's doomstone).
+ * Tests the garbage collection of tombstones, and the pruning of version vectors (items 61 and 75 of
+ * `tests/FAULTS.md`). A tombstone may be collected only when no older value can reappear. After that, neither an old
+ * hint nor an old disk may resurrect the deleted value or its tombstone (which Riak calls a doomstone).
  */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";

@@ -1,4 +1,7 @@
-/** Expiry and tombstone collection keep up with the load, and say so if they do not. */
+/**
+ * Tests that expiry and tombstone collection keep up with the load without holding up clients, and that `status`
+ * reports a backlog when they fall behind.
+ */
 
 import { Remover } from "../../../actors/replica_store/remover.ts";
 import type { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,7 @@
-/** A log that has lost its end looks like the trace of a crash. It must not uncover a value that was collected. */
+/**
+ * Tests tombstone collection on a node whose log later loses its end. The node cannot tell this damage from an ordinary
+ * crash, so the truncation must not expose an old value whose tombstone the other members have already collected.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";

@@ -1,4 +1,8 @@
-/** A value lives until its latest time to live has passed, whoever was away, and all ports agree on that. */
+/**
+ * Tests commands that change or remove a time to live, such as `EXPIRE` and `PERSIST`. A value must live until its most
+ * recently set expiry time, even if an owner has missed the change (item 76 of `tests/FAULTS.md`), and the native
+ * and Redis ports must agree on whether it exists.
+ */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,7 @@
-/** Values with a time to live expire at the right time, even if a clock is wrong, and do not come back. */
+/**
+ * Tests values with a time to live. They must expire neither early nor late, even if a node's clock is wrong (item 34
+ * of `tests/FAULTS.md`), and a replica that was down must not bring them back.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";

@@ -1,4 +1,8 @@
-/** A cluster in which one node has a bad sector, or a volume that fails and returns. */
+/**
+ * One node has an unreadable disk sector, or a volume that fails temporarily (item 37 of `tests/FAULTS.md`). The node
+ * must repair its data from the other replicas, and the fault must not block writes, hinted handoff or membership
+ * changes.
+ */
 
 import { verifyDirectory } from "../../../actors/node/offline/inspect.ts";
 import { DirectoryError } from "../../../actors/node/offline/directory.ts";

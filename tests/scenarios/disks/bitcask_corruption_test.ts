@@ -1,4 +1,7 @@
-/** A flipped bit in the active segment of a bitcask store, while another member is down. */
+/**
+ * A bit flips in the active segment of a bitcask store while another member is down. The damage must affect only the
+ * partition of the corrupted record: reads of all other partitions must succeed, even after the node restarts.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

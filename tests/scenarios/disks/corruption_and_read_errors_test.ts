@@ -1,4 +1,7 @@
-/** Damaged files and read errors on the disk of a running node. */
+/**
+ * The disk of a running node corrupts files or fails reads (items 37 and 40 of `tests/FAULTS.md`). The node must never
+ * return a corrupted value or report an unreadable key as missing, and it must repair the damage without a restart.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

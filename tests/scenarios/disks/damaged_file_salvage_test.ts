@@ -1,4 +1,8 @@
-/** The repair of damaged files loses only what cannot be read, and brings no deleted key back. */
+/**
+ * A node salvages a damaged storage file by keeping the records that are still readable (items 37, 40 and 44 of
+ * `tests/FAULTS.md`). The salvage must lose no other data and resurrect no deleted key, even if a second fault
+ * interrupts it.
+ */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -20,7 +24,7 @@ const SLOW = { timeoutMs: 40_000 };
 const valueOf = (key: string) => `value of ${key}.${"x".repeat(400)}`;
 
 /** Three members. At each, one table has the values of `KEYS` and the removal markers, above older values. */
-class Story {
+class Scenario {
   readonly expected = new Map<string, string[]>([
     ...KEYS.map((key): [string, string[]] => [key, [valueOf(key)]]),
     ...DELETED_KEYS.map((key): [string, string[]] => [key, []]),
@@ -123,7 +127,7 @@ class Story {
 
 function withPast(
   engine: EngineName,
-  play: (story: Story, stage: Stage) => Promise<void>,
+  play: (scenario: Scenario, stage: Stage) => Promise<void>,
   partitions = 8,
   nodes = 3,
 ) {
@@ -133,7 +137,7 @@ function withPast(
     async (stage) => {
       await createPast(stage.cluster, new Map(KEYS.map((key) => [key, valueOf(key)])));
       await stage.sleep(500);
-      await play(new Story(stage, await stage.cluster.connect({ to: [A, B] })), stage);
+      await play(new Scenario(stage, await stage.cluster.connect({ to: [A, B] })), stage);
     },
   );
 }
@@ -141,149 +145,149 @@ function withPast(
 for (const engine of ["lsm", "bitcask"] as const) {
   for (const change of ["replaced", "force-removed"] as const) {
     Deno.test(`FAULTS 37: a bad sector under removal markers revives no key while a dead member is ${change} (${engine})`, () =>
-      withPast(engine, async (story, { cluster, sleep, until }) => {
+      withPast(engine, async (scenario, { cluster, sleep, until }) => {
         const old = cluster.node(C).id;
         cluster.kill(C);
         await sleep(12_000);
-        const { path, position } = findMarkers(story.disk(A))[0] ?? story.find(A, DELETED_KEYS[0]!);
-        story.disk(A).breakSector(path, position);
-        if (engine === "bitcask") story.flipValue(A, KEYS[0]!); // no read meets its markers
+        const { path, position } = findMarkers(scenario.disk(A))[0] ?? scenario.find(A, DELETED_KEYS[0]!);
+        scenario.disk(A).breakSector(path, position);
+        if (engine === "bitcask") scenario.flipValue(A, KEYS[0]!); // no read meets its markers
         if (change === "replaced") {
           await cluster.start(3);
-          await story.setPaused(3, true);
+          await scenario.setPaused(3, true);
           const replacement = await cluster.connect({ to: [3] });
           assert((await replacement.admin("replace", { known: cluster.node(A).address, old }, SLOW)).ok);
         } else {
-          await holdMoveOpen(story);
-          assert((await story.client.admin("forceRemove", { ids: [old], confirmed: true }, SLOW)).ok);
+          await holdMoveOpen(scenario);
+          assert((await scenario.client.admin("forceRemove", { ids: [old], confirmed: true }, SLOW)).ok);
         }
         for (let round = 0; round < 3; round++) {
-          await story.touch(A);
+          await scenario.touch(A);
           await sleep(7_000);
         }
-        const { moves, store } = await statusOf(story.stage, A);
+        const { moves, store } = await statusOf(scenario.stage, A);
         assert(moves !== null && store.damage > 0);
         const members = change === "replaced" ? [A, B, 3] : [A, B];
-        for (const index of members) await story.setPaused(index, false);
-        await until(() => isAtRest(story.client, members.length));
-        await story.check(members);
+        for (const index of members) await scenario.setPaused(index, false);
+        await until(() => isAtRest(scenario.client, members.length));
+        await scenario.check(members);
       }));
   }
 
   Deno.test(`FAULTS 37: a bad last page of a file and a restart leave the other keys readable in a rolling restart (${engine})`, () =>
-    withPast(engine, async (story, { cluster, sleep }) => {
+    withPast(engine, async (scenario, { cluster, sleep }) => {
       await cluster.stop(A);
-      const { path, sizeBytes } = story.find(A, `value of ${KEYS[0]}.`);
-      story.disk(A).breakSector(path, sizeBytes - 1);
+      const { path, sizeBytes } = scenario.find(A, `value of ${KEYS[0]}.`);
+      scenario.disk(A).breakSector(path, sizeBytes - 1);
       await cluster.stop(C);
       await cluster.start(A);
       await sleep(15_000);
-      const failed = await story.countFailedReads();
+      const failed = await scenario.countFailedReads();
       assert(failed <= KEYS.length / 4, `${failed} reads fail`);
       await cluster.start(C);
-      await story.check();
+      await scenario.check();
     }, 64));
 
   for (const restarts of [false, true]) {
     const when = restarts ? "across a restart" : "while the node runs";
     Deno.test(`FAULTS 40: a flipped bit and a lost disk lose no write outside the damaged block, ${when} (${engine})`, () =>
-      withPast(engine, async (story, { sleep }) => {
-        await story.leaveBehind(async () => {
-          story.flipValue(A, KEYS[0]!);
-          await story.touch(A, [KEYS[0]!]);
+      withPast(engine, async (scenario, { sleep }) => {
+        await scenario.leaveBehind(async () => {
+          scenario.flipValue(A, KEYS[0]!);
+          await scenario.touch(A, [KEYS[0]!]);
           await sleep(500);
-          if (restarts) await story.restart(A);
+          if (restarts) await scenario.restart(A);
         });
         await sleep(10_000);
-        await story.loseStore(B);
-        await story.check();
+        await scenario.loseStore(B);
+        await scenario.check();
       }));
   }
 
   Deno.test(`FAULTS 40: with one member down, a flipped bit fails no more reads after a restart than before (${engine})`, () =>
-    withPast(engine, async (story, { cluster, sleep }) => {
+    withPast(engine, async (scenario, { cluster, sleep }) => {
       cluster.kill(C);
-      story.flipValue(A, KEYS[0]!);
-      await story.touch(A);
+      scenario.flipValue(A, KEYS[0]!);
+      await scenario.touch(A);
       await sleep(12_000);
-      const before = await story.countFailedReads();
+      const before = await scenario.countFailedReads();
       assert(before > 0 && before < 10, `${before} reads fail`);
-      const { incomplete } = await story.storeOf(A);
-      await story.restart(A);
+      const { incomplete } = await scenario.storeOf(A);
+      await scenario.restart(A);
       await sleep(3_000);
-      assertEquals([(await story.storeOf(A)).incomplete, await story.countFailedReads()], [
+      assertEquals([(await scenario.storeOf(A)).incomplete, await scenario.countFailedReads()], [
         incomplete,
         before,
       ]);
       await cluster.start(C);
-      await story.check();
+      await scenario.check();
     }, 64));
 
   for (const owners of [[A, B], [A, B, C]]) {
     Deno.test(`FAULTS 40: different holes at ${owners.length} owners of one partition lose and revive nothing (${engine})`, () =>
-      withPast(engine, async (story) => {
-        const [markers] = findMarkers(story.disk(A));
-        if (markers) story.disk(A).flipBit(markers.path, markers.position);
+      withPast(engine, async (scenario) => {
+        const [markers] = findMarkers(scenario.disk(A));
+        if (markers) scenario.disk(A).flipBit(markers.path, markers.position);
         // The first markers are in the first partition. These keys lie several blocks apart in it.
         const keys = KEYS.filter((key) => partitionOf(encodeUtf8(key), 4) === 0).sort();
-        for (const index of owners) story.flipValue(index, keys[5 * index]!);
-        await story.touch(A); // asks all owners
-        await story.check();
-        for (const index of owners) assert((await story.storeOf(index)).damage > 0);
+        for (const index of owners) scenario.flipValue(index, keys[5 * index]!);
+        await scenario.touch(A); // asks all owners
+        await scenario.check();
+        for (const index of owners) assert((await scenario.storeOf(index)).damage > 0);
       }, 4));
   }
 }
 
 /** Makes A and B differ in every partition, and pauses them, so that neither can finish a copy from the other. */
-async function holdMoveOpen(story: Story): Promise<void> {
-  const { cluster, world, sleep } = story.stage;
-  await story.setPaused(A, true);
-  await story.setPaused(B, true);
+async function holdMoveOpen(scenario: Scenario): Promise<void> {
+  const { cluster, world, sleep } = scenario.stage;
+  await scenario.setPaused(A, true);
+  await scenario.setPaused(B, true);
   cluster.kill(B);
   await using client = await cluster.connect({ to: [A] });
   await Promise.all(LATE_KEYS.map((key) => client.put(key, "only at A", { w: 1 })));
   world.network.partition([nodeName(A)], [nodeName(B)]);
   await cluster.start(B);
-  await story.setPaused(B, true);
+  await scenario.setPaused(B, true);
   world.heal();
   await sleep(12_000);
 }
 
 /** Damage after which A cannot tell which of its records are outdated. */
-const UNCOVERING: Record<string, (story: Story) => void> = {
-  "a damaged log": (story) => story.flipValue(A, LATE_KEYS[0]!, /^data\/lsm\/wal\/\d+/),
-  "a table without its end": (story) => {
-    const [{ path, position }] = findMarkers(story.disk(A)) as [{ path: string; position: number }];
-    using file = story.stage.world.environment(nodeName(A)).disk.open(path, { write: true });
+const UNCOVERING: Record<string, (scenario: Scenario) => void> = {
+  "a damaged log": (scenario) => scenario.flipValue(A, LATE_KEYS[0]!, /^data\/lsm\/wal\/\d+/),
+  "a table without its end": (scenario) => {
+    const [{ path, position }] = findMarkers(scenario.disk(A)) as [{ path: string; position: number }];
+    using file = scenario.stage.world.environment(nodeName(A)).disk.open(path, { write: true });
     file.truncate(position);
   },
 };
 
 for (const [damage, cause] of Object.entries(UNCOVERING)) {
-  const leaveBehind = (story: Story) =>
-    story.leaveBehind(async () => {
-      await story.stage.sleep(500);
-      story.stage.cluster.kill(A);
-      cause(story);
-      await story.stage.cluster.start(A);
+  const leaveBehind = (scenario: Scenario) =>
+    scenario.leaveBehind(async () => {
+      await scenario.stage.sleep(500);
+      scenario.stage.cluster.kill(A);
+      cause(scenario);
+      await scenario.stage.cluster.start(A);
     });
 
   Deno.test(`after ${damage}, a copy is dropped only when the other owners have exchanged it, even while repair is paused`, () =>
-    withPast("lsm", async (story, { cluster, sleep }) => {
-      await leaveBehind(story);
+    withPast("lsm", async (scenario, { cluster, sleep }) => {
+      await leaveBehind(scenario);
       await sleep(10_000);
-      const { outdated, incomplete } = await story.storeOf(A);
+      const { outdated, incomplete } = await scenario.storeOf(A);
       assert(outdated === 0 && incomplete > 0, "A has dropped its copies, and not fetched them yet");
       cluster.kill(C, { power: true });
-      await story.loseStore(B);
+      await scenario.loseStore(B);
       await cluster.start(C);
-      await story.check();
+      await scenario.check();
     }));
 
   Deno.test(`after ${damage}, a copy waits as long as the exchange fails, and is merged if another owner loses its data`, () =>
-    withPast("lsm", async (story, stage) => {
-      await leaveBehind(story);
-      story.disk(C).faults.capacityBytes = 0;
+    withPast("lsm", async (scenario, stage) => {
+      await leaveBehind(scenario);
+      scenario.disk(C).faults.capacityBytes = 0;
       await stage.sleep(90_000);
       const { store, health } = await statusOf(stage, A);
       assert(store.outdated > 0);
@@ -291,24 +295,24 @@ for (const [damage, cause] of Object.entries(UNCOVERING)) {
         health.problems.map(({ message }) => message).join(),
         /other owners of an outdated replica fails/,
       );
-      await story.loseStore(B);
+      await scenario.loseStore(B);
       stage.world.heal();
-      for (const key of [LATE_KEYS[0]!, ...DELETED_KEYS]) story.expected.delete(key); // the price of this fault
-      await story.check();
+      for (const key of [LATE_KEYS[0]!, ...DELETED_KEYS]) scenario.expected.delete(key); // the price of this fault
+      await scenario.check();
     }));
 }
 
 Deno.test("a copy is not dropped if its only other owner has damage that nobody has noticed", () =>
   withPast(
     "lsm",
-    async (story, { cluster, sleep }) => {
-      await story.write(LATE_KEYS);
+    async (scenario, { cluster, sleep }) => {
+      await scenario.write(LATE_KEYS);
       await sleep(500);
       cluster.kill(A);
-      UNCOVERING["a damaged log"]!(story);
-      story.flipValue(B, KEYS[0]!);
+      UNCOVERING["a damaged log"]!(scenario);
+      scenario.flipValue(B, KEYS[0]!);
       await cluster.start(A);
-      await story.check([A, B]);
+      await scenario.check([A, B]);
     },
     8,
     2,
@@ -317,34 +321,34 @@ Deno.test("a copy is not dropped if its only other owner has damage that nobody 
 Deno.test("a restart does not make the partitions incomplete again that an empty node has fetched already", () =>
   withPast(
     "lsm",
-    async (story, { cluster, sleep }) => {
+    async (scenario, { cluster, sleep }) => {
       cluster.kill(4);
-      await story.loseStore(A);
+      await scenario.loseStore(A);
       await sleep(20_000);
-      const { incomplete } = await story.storeOf(A);
+      const { incomplete } = await scenario.storeOf(A);
       cluster.kill(3);
-      await story.restart(A);
+      await scenario.restart(A);
       await sleep(20_000);
       assert(incomplete > 0);
-      assertEquals((await story.storeOf(A)).incomplete, incomplete);
+      assertEquals((await scenario.storeOf(A)).incomplete, incomplete);
     },
     32,
     5,
   ));
 
 Deno.test("a salvage that keeps failing shows in the status, and ends when the disk has space", () =>
-  withPast("lsm", async (story, stage) => {
-    story.disk(A).beforeEach = (operation, path) => {
+  withPast("lsm", async (scenario, stage) => {
+    scenario.disk(A).beforeEach = (operation, path) => {
       if (operation === "write" && path.endsWith(".sst")) throw new DiskError("no-space", path, "full");
     };
-    story.flipValue(A, KEYS[0]!);
-    await story.touch(A, [KEYS[0]!]);
+    scenario.flipValue(A, KEYS[0]!);
+    await scenario.touch(A, [KEYS[0]!]);
     await stage.sleep(75_000);
     const problems = async () =>
       (await statusOf(stage, A)).health.problems.map(({ message }) => message).join();
     assertMatch(await problems(), /rebuilding damaged files fails/);
-    story.disk(A).beforeEach = null;
-    await story.check();
+    scenario.disk(A).beforeEach = null;
+    await scenario.check();
     await stage.until(async () => await problems() === "");
   }));
 
@@ -355,11 +359,11 @@ async function interruptRepair(
   isWriting: boolean,
 ): Promise<boolean> {
   let steps = 0;
-  await withPast("lsm", async (story, { cluster, world, sleep }) => {
-    const disk = story.disk(A), [markers] = findMarkers(disk);
+  await withPast("lsm", async (scenario, { cluster, world, sleep }) => {
+    const disk = scenario.disk(A), [markers] = findMarkers(disk);
     disk.flipBit(markers!.path, markers!.position);
-    story.flipValue(A, KEYS[0]!);
-    story.flipValue(A, KEYS[1]!);
+    scenario.flipValue(A, KEYS[0]!);
+    scenario.flipValue(A, KEYS[1]!);
     let writes: Promise<void> | null = null;
     disk.beforeEach = (operation, path) => {
       if (["read", "prefetch", "list", "exists", "open"].includes(operation) || path.includes("probe")) {
@@ -367,21 +371,21 @@ async function interruptRepair(
       }
       // The salvage has found its holes, and begins to write.
       if (isWriting && path.endsWith(".sst")) {
-        writes ??= sleep(0).then(() => story.write([KEYS[0]!], () => "new"));
+        writes ??= sleep(0).then(() => scenario.write([KEYS[0]!], () => "new"));
       }
       if (++steps !== step) return;
       if (fault === "a full disk") disk.faults.capacityBytes = 0;
       else cluster.kill(A, { power: true });
     };
-    await story.touch(A, [KEYS[0]!]).catch(() => {});
+    await scenario.touch(A, [KEYS[0]!]).catch(() => {});
     await sleep(2_500);
     disk.beforeEach = null;
     world.heal();
     if (!world.isAlive(nodeName(A))) await cluster.start(A);
     await writes;
-    await story.touch(A, [KEYS[1]!]);
+    await scenario.touch(A, [KEYS[1]!]);
     await sleep(100);
-    await story.check();
+    await scenario.check();
   }, 4);
   return steps >= step;
 }

@@ -1,4 +1,8 @@
-/** Bugs that the simulator found with disk faults. Each test is the shortest scenario that shows one of them. */
+/**
+ * Disk faults hit a node's journal, which holds its id and its ring, or the write-ahead log of its store. The node must
+ * keep its identity or refuse to start, and must mark its store as incomplete if acknowledged writes may be missing.
+ * These scenarios reproduce bugs that random histories found.
+ */
 
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { answerOf, nodeName, onStage, type Stage, startAlone, statusOf } from "../helpers/stage.ts";

@@ -1,4 +1,8 @@
-/** Bugs that the simulator found with nodes that start on an older copy of their disk: FAULTS 50. */
+/**
+ * A node starts on an older copy of its disk, such as a restored snapshot (item 50 of `tests/FAULTS.md`). The node must
+ * cause no stale read, must not vote on ring changes, and must fetch the data that it lacks. Several of these scenarios
+ * reproduce bugs that random histories found.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";

@@ -1,4 +1,7 @@
-/** Nodes whose configuration names another storage engine than the one that has their data. */
+/**
+ * A node is configured with a different storage engine than the one that wrote its data. It must refuse to start and
+ * leave its files unchanged, unless the old store is empty or has been removed.
+ */
 
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";

@@ -1,4 +1,8 @@
-/** A store whose flushes or compactions keep failing gives up the lead, and says why. */
+/**
+ * If the flushes or compactions of a store keep failing, its node must report the cause, and another owner must take
+ * over as the leader for atomic changes, so that no write fails. A store whose flushes are merely slow must remain the
+ * leader.
+ */
 
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import { countWaits } from "../../sim/waits.ts";

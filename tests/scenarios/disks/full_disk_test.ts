@@ -1,4 +1,7 @@
-/** Nodes with full disks: what they can still do, and why they need reserved disk space. */
+/**
+ * A node with a full disk must still be able to start, serve reads, accept deletes, compact its store and vote on ring
+ * changes (item 36 of `tests/FAULTS.md`). Control tests without reserved disk space show that the reserve is necessary.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { compactDirectory } from "../../../actors/node/offline/inspect.ts";
@@ -159,7 +162,9 @@ for (const { engine, valueKib } of SIZED_ENGINES) {
         await client.delete(`k${n}`);
         await stage.sleep(2_000); // the node tries to free the space
       }
-      if (engine === "lsm") return; // it needs a larger reserve to free the space: see `tests/scenarios/deletes_and_expiry/space_reclamation_test.ts`
+      // The LSM engine needs a larger reserve to free the space: see
+      // `tests/scenarios/deletes_and_expiry/space_reclamation_test.ts`.
+      if (engine === "lsm") return;
       await stage.until(() => client.set("new", new Uint8Array(10 * KIB)).then(() => true, () => false));
     }));
 }

@@ -1,4 +1,7 @@
-/** Stores that lose data, are full or fail to sync. Clients must still find every acknowledged write. */
+/**
+ * A store loses its data, runs out of space, fails to sync or is slow. It must not count towards a quorum for data that
+ * it may not have, so that clients still find every acknowledged write.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

@@ -1,6 +1,7 @@
 /**
- * All nodes lose their power, and some stay down. The others serve, although their logs have torn tails
- * (`actors/dynamo/recovery/incomplete.ts`). `POWER_CUTS=100` tries more seeds.
+ * All nodes lose power at once, and some stay down. The nodes that return must serve requests without losing an
+ * acknowledged write, although their logs end in a partly written record, called a torn tail (see
+ * `actors/dynamo/recovery/incomplete.ts`). `POWER_CUTS=100` tries more seeds.
  */
 
 import * as incompleteModule from "../../../actors/dynamo/recovery/incomplete.ts";

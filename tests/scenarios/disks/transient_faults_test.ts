@@ -1,8 +1,10 @@
 /**
- * A small cluster recovers from each passing fault of disks and processes, whichever single kind of call it then gets.
+ * A small cluster must recover from each transient disk or process fault, even if clients then make only one kind of
+ * call.
  *
- * The random histories cannot show this. They mix all calls on at least three nodes, so some write always comes by, and
- * hides a recovery that depends on it. `SEED=7 deno test -A FILE` plays the table with other timings.
+ * Random histories cannot show this. They mix all kinds of calls on at least three nodes, so a write always arrives
+ * eventually, which hides a recovery that happens only on a write. `SEED=7 deno test -A FILE` runs the same
+ * combinations of faults and calls with other timings.
  */
 
 import type { Client } from "../../../net/client/client.ts";
@@ -149,18 +151,18 @@ async function play(stage: Stage, fault: string, victims: number, calls: string)
 }
 
 const CLUSTERS = [[1, 1], [2, 1], [2, 2], [3, 1], [3, 2], [3, 3]] as const;
-/** By day, one of this many stories runs. The number shares no factor with the sizes of the table. */
+/** By day, one of this many scenarios runs. The number shares no factor with the sizes of the table. */
 const DAY_STRIDE = 13;
 
-let stories = 0;
+let scenarios = 0;
 for (const fault of Object.keys(FAULTS)) {
   for (const [nodes, victims] of CLUSTERS) {
     for (const engine of ["lsm", "bitcask"] as const) {
       for (const calls of Object.keys(CALLS)) {
-        stories++;
-        if (IS_DAY && stories % DAY_STRIDE !== 0) continue;
+        scenarios++;
+        if (IS_DAY && scenarios % DAY_STRIDE !== 0) continue;
         const node = { partitions: 4, storage: { engine }, resp: { port: REDIS_PORT } };
-        const options = { seed: 1_000 * SEED + stories, nodes, node, internals: SMALL_FILES };
+        const options = { seed: 1_000 * SEED + scenarios, nodes, node, internals: SMALL_FILES };
         Deno.test(`FAULTS 86: after ${fault} on ${victims} of ${nodes} nodes, ${calls} alone succeed (${engine})`, () =>
           onStage(options, (stage) => play(stage, fault, victims, calls)));
       }

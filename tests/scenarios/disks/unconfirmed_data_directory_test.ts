@@ -1,4 +1,8 @@
-/** A node that doubts its data directory must not refuse requests for longer than necessary. */
+/**
+ * A node that cannot rule out that its data directory is an outdated copy refuses requests until the other members have
+ * confirmed the directory. This wait must not last longer than necessary, and must not block the removal of a dead
+ * member.
+ */
 
 import { DiskError } from "../../../storage/env/environment.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

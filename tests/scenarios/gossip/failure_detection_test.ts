@@ -1,4 +1,7 @@
-/** How soon the members notice a failure, that they do not blame each other for a pause, and what they then report. */
+/**
+ * Tests failure detection and what it reports. Members must notice a failure quickly, must not suspect each other after
+ * the whole cluster has paused, and must warn about a member that stays down but not about an ordinary restart.
+ */
 
 import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

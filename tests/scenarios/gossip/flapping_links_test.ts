@@ -1,8 +1,9 @@
 /**
- * FAULTS 60: links that fail and recover again and again must not flood the cluster with gossip.
+ * Tests that links which repeatedly fail and recover do not flood the cluster with gossip (item 60 of
+ * `tests/FAULTS.md`).
  *
- * Each test runs a whole cluster under load for a minute. Tests of the gossip alone are in
- * `actors/dynamo/gossip/membership_test.ts`.
+ * Each test runs a whole cluster under load for a minute. `actors/dynamo/gossip/membership_test.ts` tests gossip in
+ * isolation.
  */
 
 import { type Heard, Membership } from "../../../actors/dynamo/gossip/membership.ts";

@@ -1,6 +1,7 @@
 /**
- * Gossip and failure detection with 3 to 100 nodes, for a few seeds, checked against `SCALE_LIMITS`.
- * Planted bugs show which mistakes these limits find.
+ * Tests gossip and failure detection with 3 to 100 nodes, for a few seeds. The time until a new ring has spread, the
+ * traffic and the false suspicions must stay within `SCALE_LIMITS` (`tests/scenarios/helpers/gossip_report.ts`).
+ * Planted bugs show which mistakes these limits detect.
  */
 
 import { type DetectorOptions, FailureDetector } from "../../../actors/dynamo/gossip/failure_detector.ts";

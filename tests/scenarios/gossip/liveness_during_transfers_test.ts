@@ -1,4 +1,7 @@
-/** Only bytes from a node show that it lives, also while large values are sent to it. */
+/**
+ * Tests failure detection during the transfer of large values. A hung node must not count as alive just because its
+ * kernel still accepts data, and a node that is slowly receiving a value must not count as dead.
+ */
 
 import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";
 import { transferMs } from "../../../actors/calls/timeouts.ts";

@@ -1,4 +1,7 @@
-/** Paused nodes and slow connections: other nodes must not believe that a member has died (FAULTS 64). */
+/**
+ * Tests that short process pauses, and large values on slow links, do not make the other nodes declare a running member
+ * down (item 64 of `tests/FAULTS.md`).
+ */
 
 import { Membership, type Round } from "../../../actors/dynamo/gossip/membership.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

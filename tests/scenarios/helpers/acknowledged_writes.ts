@@ -1,4 +1,7 @@
-/** Stories in which acknowledged writes were once undone. They run in the simulator, and on real processes. */
+/**
+ * Regression scenarios for bugs that undid acknowledged writes. They are written against the interface `Site`, so that
+ * they run both in the simulator and on real processes.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import type { RedisClient } from "../../../net/redis/testing/redis_client.ts";
@@ -54,7 +57,7 @@ export async function restartInTurn(site: Site): Promise<void> {
   await site.until(() => Promise.all(others.map((key) => client.increment(key))).then(() => true));
 }
 
-export const STORIES: Record<string, (site: Site) => Promise<void>> = {
+export const SCENARIOS: Record<string, (site: Site) => Promise<void>> = {
   async "a SET that has failed does not come back after a later DEL, and erases no later HSET"(site) {
     const keys = keysOf(64);
     const writers = new Map(await Promise.all(keys.map(async (key) => [key, await site.redis(0)] as const)));

@@ -1,4 +1,4 @@
-/** Makes and restores the backups of simulated nodes. */
+/** Helpers that back up a simulated node, destroy its data, and restore it from the backup. */
 
 import { restore } from "../../../actors/node/offline/restore.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";

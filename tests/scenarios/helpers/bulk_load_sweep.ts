@@ -1,8 +1,8 @@
 /**
- * Bulk loads that outrun the disks, drawn from a seed.
+ * Generates bulk loads from a seed, and runs them against a simulated cluster whose disks cannot keep up.
  *
- * The stores are small, so that a few thousand writes fill their backlogs. The disks shrink with them: a slow one needs
- * about a second for a memtable, like a real disk of 25 MB/s.
+ * The stores are small, so that a few thousand writes fill their backlogs. The speed of the disks is scaled down to
+ * match: a slow disk needs about a second to write a memtable, as a real disk of 25 MB/s does.
  */
 
 import { MAX_KEYS } from "../../../net/redis/gather.ts";

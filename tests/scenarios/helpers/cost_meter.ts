@@ -1,7 +1,9 @@
 /**
- * Counts the mean work of each kind of call, summed over all machines of a simulated cluster.
+ * Measures the mean cost of each kind of call in messages, syncs and bytes written, summed over all machines of a
+ * simulated cluster.
  *
- * `net/test_cluster/costs_test.ts` takes the median. That would hide a cost of only one member's partitions.
+ * `net/test_cluster/costs_test.ts` uses the median instead, which would hide a cost that arises only in the partitions
+ * of one member.
  */
 
 import { LINGER_MS } from "../../../actors/calls/timeouts.ts";

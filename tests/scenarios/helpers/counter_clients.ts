@@ -1,4 +1,6 @@
-/** Clients that increment keys while a story unfolds, and the checks of the numbers that they get. */
+/**
+ * Provides clients that keep incrementing keys during a scenario, and checks the numbers that the increments return.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";

@@ -1,4 +1,8 @@
-/** Stories of `denamo recover`. `tests/scenarios/backup/disaster_recovery_test.ts` plays them, and `recover_planted_test.ts` plays them with bugs. */
+/**
+ * Scenarios for `denamo recover`, which rebuilds a cluster from its surviving members.
+ * `tests/scenarios/backup/disaster_recovery_test.ts` runs them, and
+ * `tests/scenarios/backup/night/disaster_recovery_planted_bugs_test.ts` runs them with planted bugs.
+ */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import { movesInWords } from "../../../cli/common/moves.ts";

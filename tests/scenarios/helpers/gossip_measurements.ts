@@ -1,6 +1,6 @@
 /**
- * The measurements of gossip in large clusters. Each is a function of a seed. One measures how fast a new ring
- * reaches all nodes, and the other watches a cluster for a while.
+ * Two measurements of gossip in large clusters, each determined by a seed. `spread` measures how fast a new ring
+ * reaches all nodes, and `live` observes a cluster in which one node dies and another is wrongly suspected.
  */
 
 import {

@@ -1,4 +1,7 @@
-/** Collects the measurements of large clusters, and checks them against their limits. */
+/**
+ * Collects the gossip measurements of large clusters (`gossip_measurements.ts`), and checks them against
+ * `SCALE_LIMITS`.
+ */
 
 import { gossipBytes } from "../../../actors/dynamo/gossip/gossip_codec.ts";
 import { MAX_RUMOURS } from "../../../actors/dynamo/gossip/rumour.ts";

@@ -1,6 +1,7 @@
 /**
- * Most owners of a partition lose its latest term, while a hint still carries a ballot of that term. A story fails if
- * the hint undoes a change that was acknowledged afterwards. `tests/scenarios/atomic/lost_terms_test.ts` plays them, also with planted bugs.
+ * Scenarios in which most owners of a partition lose its latest term, while a hint still carries a write from that
+ * term. A scenario fails if the hint undoes a change that was acknowledged afterwards.
+ * `tests/scenarios/atomic/lost_terms_test.ts` runs them, with and without planted bugs.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -66,7 +67,7 @@ async function changeBeforeHint(
   deliver: () => Promise<unknown>,
 ) {
   const sum = await add(stage, through, 5);
-  assert(sum < 100, "the hint has come too early for this story");
+  assert(sum < 100, "the hint has come too early for this scenario");
   await deliver();
   await stage.until(async () => await countHints(stage, [holder]) === 0);
   await using client = await stage.cluster.connect({ to: [through] });

@@ -1,4 +1,7 @@
-/** Membership changes of clusters that hold data, while a client reads and writes. */
+/**
+ * Helpers that change the membership of a cluster while a client reads and writes, and check that no acknowledged write
+ * is lost.
+ */
 
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,7 @@
-/** A cluster with a prepared store, in which one node misses writes. Counts the bytes that the nodes read from disk. */
+/**
+ * Sets up a cluster with prefilled stores, in which one node misses writes during an outage. Counts the bytes that the
+ * nodes read from disk, so that tests can measure the cost of catching up.
+ */
 
 import { encodeObject } from "../../../actors/dynamo/object/codec.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

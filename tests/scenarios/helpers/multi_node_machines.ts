@@ -1,4 +1,6 @@
-/** Several nodes on each machine, with the machine as their zone, as cli/docs/operate/several-nodes.md says. */
+/**
+ * Simulates machines that each run several nodes and form one zone, as `cli/docs/operate/several-nodes.md` describes.
+ */
 
 import type { OperatorProtocol } from "../../../actors/messages/operator_protocol.ts";
 import type { BudgetSettings } from "../../../actors/runtime/budget.ts";
@@ -54,7 +56,7 @@ export class Machines {
     return [...this.layout].flatMap((name, index) => names.includes(name) ? [] : [index]);
   }
 
-  /** The disk that the nodes of a machine share. It has no limit until a story sets its `sizeBytes`. */
+  /** The disk that the nodes of a machine share. It has no limit until a scenario sets its `sizeBytes`. */
   disk(name: string): SimulatedVolume {
     return this.stage.world.disk(nodeName(this.layout.indexOf(name))).volume;
   }

@@ -1,4 +1,4 @@
-/** An operator who types commands on the machines of a simulated cluster. */
+/** Helpers that run `denamo` commands on the machines of a simulated cluster, as an operator would. */
 
 import { readReports, writeReport } from "../../../actors/node/offline/survivor_reports.ts";
 import { run } from "../../../cli/run.ts";

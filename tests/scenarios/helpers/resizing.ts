@@ -1,4 +1,7 @@
-/** Resizes a cluster of at most three members, some of them slow, while clients make every kind of request. */
+/**
+ * Resizes a cluster of at most three members, some of them slow, while clients make every kind of request. Reports the
+ * requests that failed or read a wrong value.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

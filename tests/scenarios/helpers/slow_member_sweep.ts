@@ -1,6 +1,6 @@
 /**
- * Clusters with one slow member under a light load. Real components slow down more often than they stop (Gunawi et al.,
- * "Fail-Slow at Scale", FAST 2018), and a slow member must do no more harm than a dead one.
+ * Generates and runs clusters with one slow member under a light load. Real components slow down more often than they
+ * stop (Gunawi et al., "Fail-Slow at Scale", FAST 2018), and a slow member must do no more harm than a dead one.
  */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

@@ -1,4 +1,7 @@
-/** Functions for tests that simulate a whole cluster. */
+/**
+ * The basic helpers of the scenarios. `onStage` starts a simulated cluster and passes the test a `Stage`, with which
+ * the test controls the nodes, the network, the disks and the simulated time.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertInstanceOf, fail } from "../../../storage/util/testing/assert.ts";

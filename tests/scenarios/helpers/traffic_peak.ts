@@ -1,4 +1,7 @@
-/** Offers a peak of traffic to a simulated cluster whose work takes time. */
+/**
+ * Overloads a simulated cluster with a peak of traffic; messages and syncs take simulated time, so that the cluster's
+ * capacity is limited. Checks that the cluster keeps serving calls, refuses the excess, and recovers afterwards.
+ */
 
 import { Kv } from "../../../actors/kv/kv.ts";
 import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";

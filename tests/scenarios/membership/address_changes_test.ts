@@ -1,6 +1,6 @@
 /**
- * Members change their addresses, one at a time or all at once. A node that only has a member's address, or a copy
- * of its data, must not be taken for that member.
+ * Members restart at new network addresses, one at a time or all at once, and must find each other again. A node that
+ * only has a member's address, or a copy of its data, must not be mistaken for that member.
  */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

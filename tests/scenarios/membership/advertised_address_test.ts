@@ -1,4 +1,8 @@
-/** A node's advertised address is wrong: it belongs to another node, or nobody reaches the node there. */
+/**
+ * A node is configured to advertise a wrong address: one that belongs to another node, or one at which the members
+ * cannot reach it. Such a node must fail to start or be refused by the cluster, and must never bootstrap a second
+ * cluster.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

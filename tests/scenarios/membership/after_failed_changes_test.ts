@@ -1,6 +1,7 @@
 /**
- * The cluster must keep working after a node has lost its store while it was stopped, after a proposer has died
- * during a vote, and while a disk is full.
+ * The cluster must keep accepting writes after a node dies while it proposes a new ring, and no actor may crash when
+ * joins fail because of a full disk. A node that restarts with an empty store must use a new id in version vectors, so
+ * that no write is lost.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

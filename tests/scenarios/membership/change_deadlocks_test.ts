@@ -1,4 +1,8 @@
-/** Membership changes run one at a time, and wait for members that are down. They must never wait for each other. */
+/**
+ * Membership changes run one at a time, and a change waits for members that are down. When several members are lost,
+ * the running change and the commands that replace or remove those members must not deadlock. Every scenario must end
+ * with a healthy cluster that has all its keys.
+ */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { nodeName, type Stage, statusOf } from "../helpers/stage.ts";
@@ -49,8 +53,8 @@ async function adviceOf(stage: Stage, command: string): Promise<string> {
   return line!;
 }
 
-/** Plays a story on five members with data. It must end with a healthy cluster of `members` that has all keys. */
-function story(members: number, play: (stage: Stage) => Promise<void>): Promise<void> {
+/** Plays a scenario on five members with data. It must end with a healthy cluster of `members` that has all keys. */
+function scenario(members: number, play: (stage: Stage) => Promise<void>): Promise<void> {
   return onStageWithPast({ nodes: 5 }, async (stage) => {
     await fill(stage, KEYS);
     for (const spare of [5, 6]) await stage.cluster.start(spare);
@@ -73,7 +77,7 @@ for (
   ] as const
 ) {
   Deno.test(`with two of five members lost, ${name} end, although the first change takes long`, () =>
-    story(members, async (stage) => {
+    scenario(members, async (stage) => {
       await lose(stage, 3, 4);
       await pause(stage, true, 1, 2, 5);
       await succeed(stage, first);
@@ -85,14 +89,14 @@ for (
 }
 
 Deno.test("two members that return empty take their old places at the same time", () =>
-  story(5, async (stage) => {
+  scenario(5, async (stage) => {
     await lose(stage, 3, 4);
     for (const index of [3, 4]) await stage.cluster.start(index, { seeds: [addressOf(0)] });
     await succeed(stage, `${replace(3, 3)} --wait`, `${replace(4, 4)} --wait`);
   }));
 
 Deno.test("only a valid replacement of a lost member makes a change give it up, and refusals say what to do", () =>
-  story(5, async (stage) => {
+  scenario(5, async (stage) => {
     const errorOf = async (line: string) => (await type(stage, 0, line)).err;
     await pause(stage, true, 5);
     await succeed(stage, replace(2, 5));
@@ -122,7 +126,7 @@ for (
   ] as const
 ) {
   Deno.test(`${name} can be replaced`, () =>
-    story(members, async (stage) => {
+    scenario(members, async (stage) => {
       await pause(stage, true, lost);
       await succeed(stage, first);
       await lose(stage, lost);
@@ -132,7 +136,7 @@ for (
 
 for (const command of ["replace", "force-remove"]) {
   Deno.test(`the ${command} that status advises works if a replacement at the old address is lost, too`, () =>
-    story(5, async (stage) => {
+    scenario(5, async (stage) => {
       const startEmpty = () => stage.cluster.start(4, { seeds: [addressOf(0)] });
       await lose(stage, 4);
       await startEmpty();
@@ -146,7 +150,7 @@ for (const command of ["replace", "force-remove"]) {
 }
 
 Deno.test("replace cancels a leave after which two of four members would be lost", () =>
-  story(5, async (stage) => {
+  scenario(5, async (stage) => {
     await pause(stage, true, 3, 4);
     await succeed(stage, leave(2));
     await lose(stage, 3, 4);

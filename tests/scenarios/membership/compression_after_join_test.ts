@@ -1,4 +1,8 @@
-/** A new node receives its keys in order, so compaction could move its tables without ever compressing them. */
+/**
+ * A node that has joined must store its data about as compactly as the member that sent the data. The risk is that the
+ * new node receives its keys in sorted order, so compaction could move its SSTables between levels without ever
+ * rewriting and compressing them.
+ */
 
 import type { EngineOpener } from "../../../actors/node/stores.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";

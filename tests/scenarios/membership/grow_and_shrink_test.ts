@@ -1,4 +1,7 @@
-/** A cluster grows from three members to twelve, or shrinks, while clients make every kind of request. */
+/**
+ * A cluster grows from three members to twelve, or shrinks, while clients make every kind of request. No request may
+ * fail.
+ */
 
 import { hostOf } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";

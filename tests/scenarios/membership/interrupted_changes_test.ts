@@ -1,4 +1,8 @@
-/** Membership changes that are interrupted, or that happen while members are down: FAULTS 55. */
+/**
+ * Membership changes are interrupted by crashes and network partitions, or run while a member is down (item 55 of
+ * `tests/FAULTS.md`). Each change must eventually complete or be cancelled without losing an acknowledged write, and
+ * `status` must name the member that delays it.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { flagsFor } from "../../../actors/admin/advice.ts";

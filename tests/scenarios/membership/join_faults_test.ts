@@ -1,13 +1,15 @@
-/** Bugs that random histories have found. Each test is the smallest scenario that shows one of them. */
+/**
+ * Faults during and after a join: a lost response, a failed disk write, a crash of the admitting member, or a disk that
+ * is rolled back to before the join. The node and the cluster must eventually agree on whether the node is a member,
+ * and a node whose join is unresolved must refuse writes. Most of these scenarios reproduce bugs that random histories
+ * found.
+ */
 
-import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
-import { LIMITS } from "../../../storage/util/limits.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
-import { withOneDown } from "../../sim/checkers/one_down.ts";
-import { planOf } from "../../sim/plans/plan.ts";
-import { failureOf, nodeName, onStage, others, replicasOf } from "../helpers/stage.ts";
+import { failureOf, nodeName, onStage } from "../helpers/stage.ts";
 
 for (const restarts of [false, true]) {
   const how = restarts ? "even if it restarts meanwhile" : "without a new command from the operator";
@@ -157,85 +159,6 @@ Deno.test("if a member is rolled back to before its join and takes a write while
     assertEquals((await again.admin("status", {})).state, "misplaced");
   }));
 
-Deno.test("if the network duplicates a write, the copy that arrives after a delete is ignored (seed 40324)", () =>
-  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
-    const writer = await cluster.connect({ to: [0], environment: world.environment("writer") });
-    const other = await cluster.connect({ to: [1] });
-    world.network.link("writer", nodeName(0)).duplicateRate = 1;
-    await writer.put("k", "once");
-    world.network.cut("writer", nodeName(0)); // the duplicate of the write is held back
-    assertEquals((await other.get("k")).texts(), ["once"]);
-    for (let n = 0; n < 40; n++) await other.put("k", `${n}`, { context: (await other.get("k")).context });
-    await other.delete("k", { context: (await other.get("k")).context });
-    world.network.reconnect("writer", nodeName(0));
-    await sleep(1_000);
-    assertEquals((await other.get("k", { r: 3 })).texts(), []);
-  }));
-
-for (const link of ["from the client", "from node to node"] as const) {
-  Deno.test(`a refused write stays refused if the network duplicates the request ${link} (seeds 6000392, 6000911)`, () =>
-    // Without a reserve, the first write reaches the engines, and fails there.
-    onStage({ nodes: 3, node: { storage: { reserveBytes: 0 } } }, async (stage) => {
-      const { cluster, world, sleep } = stage;
-      const setCapacity = (bytes: number) => {
-        for (const index of [0, 1, 2]) world.disk(nodeName(index)).faults.capacityBytes = bytes;
-      };
-      const [first, second] = await replicasOf(await cluster.connect(), "k");
-      const environment = world.environment("writer");
-      const writer = await cluster.connect({ to: [first!], environment });
-      setCapacity(0);
-      assert(!(await failureOf(writer.put("k", "fills the disks", { w: 3 }))).definite);
-      await sleep(100);
-      const [from, to] = link === "from the client" ? ["writer", first!] : [nodeName(first!), second!];
-      world.network.link(from, nodeName(to)).duplicateRate = 1;
-      const failure = failureOf(writer.put("k", "refused"));
-      await sleep(1);
-      world.network.cut(from, nodeName(to)); // the duplicate of the write is held back
-      assert((await failure).definite);
-      setCapacity(Infinity);
-      await sleep(3_000);
-      world.heal();
-      await sleep(1_000);
-      assertEquals((await writer.get("k", { r: 3 })).texts(), ["fills the disks"]);
-    }));
-}
-
-Deno.test("two different writes with the same request id are both stored", () =>
-  onStage({ nodes: 3 }, async ({ cluster, world }) => {
-    const random = { next: () => 0.5, integer: () => 0, bytes: (size: number) => new Uint8Array(size) };
-    const connect = (name: string) =>
-      cluster.connect({ to: [0], environment: { ...world.environment(name), random } });
-    await (await connect("one")).put("a", "first");
-    await (await connect("two")).put("b", "second"); // the same random numbers give the same request id
-    const client = await cluster.connect();
-    assertEquals((await client.get("a")).texts(), ["first"]);
-    assertEquals((await client.get("b")).texts(), ["second"]);
-  }));
-
-Deno.test("with R = N, a put succeeds although a node dies while it makes the write (seed 1800500308)", async () => {
-  const node = { quorum: { r: 3, w: 1, sloppy: false } };
-  let failovers = 0;
-  for (const afterMs of [0.4, 0.5, 0.6, 0.7, 0.8]) {
-    await onStage({ nodes: 5, node }, async ({ cluster, sleep }) => {
-      const client = await cluster.connect({ to: [0] });
-      const writing = others(200).map((key) => client.put(`key ${key}`, "v"));
-      await sleep(afterMs);
-      cluster.kill(4);
-      await Promise.all(writing);
-      failovers += (await client.admin("status", {})).coordinator.failovers;
-    });
-  }
-  assert(failovers > 0, "no write was under way at the node that died");
-});
-
-Deno.test("the availability check ignores a write that fails only because its key has too many siblings (seed 1800800620)", () =>
-  onStage({ nodes: 3 }, async ({ cluster }) => {
-    const client = await cluster.connect();
-    for (let n = 0; n < LIMITS.siblings; n++) await client.put("key0", `${n}`);
-    const plan = { ...planOf(1, { nodes: 3, faults: [] }), quorum: { n: 3, r: 2, w: 2 }, keys: 1 };
-    assertEquals(await withOneDown(plan, cluster, [0, 1, 2]), []);
-  }));
-
 Deno.test("if only the node that just joined knows the new ring, the other members still learn it (seed 7351602)", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, until }) => {
     const storage = { path: "data", reserveBytes: 0 };
@@ -256,30 +179,4 @@ Deno.test("if only the node that just joined knows the new ring, the other membe
     assertEquals((await member.admin("clusterState", {})).members.length, 3);
     await until(async () => (await member.admin("clusterState", {})).members.length === 4);
     await until(() => joiner.get("k").then(() => true, () => false));
-  }));
-
-Deno.test("a failed write that expires on one replica does not take later increments with it (seed 9405137)", () =>
-  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
-    const [leader, ...followers] = await replicasOf(await cluster.connect(), "k");
-    const isolated = await cluster.connect({ to: [leader!] });
-    const client = await cluster.connect({ to: followers });
-    await isolated.increment("k");
-    const read = await isolated.get("k", { linearizable: true });
-    for (const follower of followers) {
-      Object.assign(world.network.link(nodeName(leader!), nodeName(follower)), {
-        delayMinMs: 100,
-        delayMaxMs: 100,
-      });
-    }
-    const failing = failureOf(isolated.compareAndSet("k", "100", { context: read.context, ttlMs: 8_000 }));
-    await sleep(150); // the leader has read the key, and its write is on the way to the followers
-    world.network.partition([nodeName(leader!)], followers.map(nodeName));
-    assert(!(await failing).definite);
-    assert((await isolated.get("k", { r: 1 })).texts().includes("100"), "the write has reached one replica");
-    await sleep(15_000);
-    assertEquals(await client.increment("k"), 2);
-    world.heal();
-    await sleep(10_000);
-    assertEquals((await client.get("k", { r: 3 })).texts(), ["2"]);
-    assertEquals(await isolated.increment("k"), 3);
   }));

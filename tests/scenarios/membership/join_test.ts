@@ -1,5 +1,7 @@
 /**
- * Joining a cluster, and nodes with an outdated ring or a copied id: the parts of FAULTS 52 to 57 that concern joins.
+ * Nodes join a cluster, also concurrently and despite crashes, and all members must agree on the resulting ring. A node
+ * with incompatible settings or with data of its own must be refused, and a removed node or a second node with the same
+ * id must exit. This covers the parts of items 52 to 57 of `tests/FAULTS.md` that concern joins.
  */
 
 import { createAcceptor, unchanged } from "../../../actors/dynamo/ring/paxos.ts";
@@ -12,6 +14,8 @@ import { Client } from "../../../net/client/client.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { openNodeJournal } from "../../../actors/node/node_journal.ts";
 import { nodeName, onStage, type Stage } from "../helpers/stage.ts";
+import { call, SMALL } from "../helpers/saved_plans.ts";
+import { simulate } from "../../sim/simulate.ts";
 
 const BASE: NodeOptions = { logLevel: "silent", partitions: 16, storage: { path: "data", reserveBytes: 0 } };
 
@@ -392,3 +396,23 @@ Deno.test("FAULTS 52: if two running nodes have the same id, one of them ends, a
     assertEquals(values.length, 1);
     await client.put("k", "w", { context });
   }));
+
+Deno.test("after one member has left, a new node can join through a remaining member (seed 6000731)", async () => {
+  const change = { lastsMs: 1, amount: 0, draw: 1 };
+  const faults = [
+    { ...change, kind: "leave", atMs: 1_000, nodes: [0] },
+    { ...change, kind: "join", atMs: 4_000, nodes: [3] },
+  ] as const;
+  const clients = [([["put", 500]] as const).map(call)];
+  const plan = {
+    ...SMALL,
+    seed: 1,
+    nodes: 4,
+    quorum: { n: 2, r: 1, w: 2 },
+    timeoutMs: 1_000,
+    clients,
+    faults,
+  };
+  const report = await simulate({ ...plan, forMs: 8_000 });
+  assertEquals([report.violations, report.figures.joins], [[], 1]);
+});

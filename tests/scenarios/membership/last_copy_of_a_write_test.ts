@@ -1,4 +1,7 @@
-/** Two of three owners acknowledge a write. After several faults, a node must not drop the last copy. */
+/**
+ * A write that only two of its three owners have acknowledged must survive when owners lose their data, also during a
+ * membership change. No node may drop what could be the last copy of the write, or count a lost copy towards a quorum.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

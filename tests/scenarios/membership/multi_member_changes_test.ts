@@ -1,4 +1,8 @@
-/** Membership changes with several joining or leaving members, and the votes of lost and staged members. */
+/**
+ * Membership changes in which several members join, leave or are replaced at once must complete without losing data,
+ * even if nodes are lost midway. The tests also cover staged members, which have joined but get no data until the next
+ * `rebalance`, and which must not count towards a majority.
+ */
 
 import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
@@ -37,8 +41,8 @@ function withBrake(
   });
 }
 
-/** Plays a story while a client writes. `play` returns the number of members with which the cluster must end. */
-function story(
+/** Plays a scenario while a client writes. `play` returns the number of members with which the cluster must end. */
+function scenario(
   layout: string,
   founders: number,
   play: (machines: Machines, brake: Brake) => Promise<number>,
@@ -80,7 +84,7 @@ for (const [moment, limit] of [["before", 0], ["after", HALF]] as const) {
   for (const [place, index] of [["the old", 2], ["a new", 3]] as const) {
     for (const command of ["replace", "force-remove", "cancel"] as const) {
       Deno.test(`three nodes lose a replacement at ${place} address ${moment} the first partition has switched: ${command}`, () =>
-        story("abcc", 3, async (machines, brake) => {
+        scenario("abcc", 3, async (machines, brake) => {
           const replace = async (old: string) => {
             await machines.start(index, { seeds: [] });
             await machines.replace(old, index);
@@ -113,7 +117,7 @@ for (const [moment, limit] of [["before", 0], ["after", HALF]] as const) {
 
 for (const [place, indexes] of [["the old", [6, 7, 8]], ["new", [9, 10, 11]]] as const) {
   Deno.test(`the nodes of a lost machine are replaced at ${place} addresses in one change, and \`staged\` is ignored`, () =>
-    story("aaabbbcccccc", 9, async (machines, brake) => {
+    scenario("aaabbbcccccc", 9, async (machines, brake) => {
       const ids = await machines.lose(6, 7, 8);
       for (const index of indexes) await machines.start(index, { seeds: [], staged: true });
       brake.limit = 0;
@@ -125,7 +129,7 @@ for (const [place, indexes] of [["the old", [6, 7, 8]], ["new", [9, 10, 11]]] as
 }
 
 Deno.test("a replacement waits for the running one if it has another weight, or if they share a partition", () =>
-  story("aabbccd", 7, async (machines, brake) => {
+  scenario("aabbccd", 7, async (machines, brake) => {
     const ids = await machines.lose(4, 5, 6), known = machines.stage.cluster.node(0).address;
     for (const index of [4, 5, 6]) await machines.start(index, { weight: index === 5 ? 2 : 1 });
     brake.limit = 0;
@@ -145,7 +149,7 @@ Deno.test("a replacement waits for the running one if it has another weight, or 
 for (const [layout, founders] of [["abcdd", 3], ["abccdd", 2]] as const) {
   const staged = [...[...layout].keys()].slice(founders);
   Deno.test(`staged nodes join ${founders} members without data or a share of the quorums, and one rebalance fills them`, () =>
-    story(layout, founders, async (machines, brake) => {
+    scenario(layout, founders, async (machines, brake) => {
       await machines.addStaged(...staged);
       assertEquals([await stagedShares(machines), (await stateOf(machines)).quorum.n], [
         staged.map(() => 0),
@@ -165,7 +169,7 @@ for (const [layout, founders] of [["abcdd", 3], ["abccdd", 2]] as const) {
 for (const layout of ["abcdddd", "abdddd"]) {
   for (const isCancelled of [true, false]) {
     Deno.test(`machines ${layout}: if all staged members are lost amid the rebalance, they can be removed${isCancelled ? " after a cancel" : ""}`, () =>
-      story(layout, layout.length - 4, async (machines, brake) => {
+      scenario(layout, layout.length - 4, async (machines, brake) => {
         const staged = machines.on("d");
         await machines.addStaged(...staged);
         brake.limit = HALF;
@@ -226,7 +230,7 @@ Deno.test("a leave does not wait for a second machine for its hints if that mach
   }));
 
 Deno.test("after a cancel, staged members keep what has switched, also through other changes, and get no hints", () =>
-  story("abcdde", 3, async (machines, brake) => {
+  scenario("abcdde", 3, async (machines, brake) => {
     const { stage } = machines;
     await machines.addStaged(3, 4);
     brake.limit = HALF;
@@ -283,7 +287,7 @@ Deno.test("staged members do not count for the majority that changes a user", ()
   }));
 
 Deno.test("the nodes of a machine leave together: each partition moves once, and all stay until the last is empty", () =>
-  story("abcddd", 6, async (machines, brake) => {
+  scenario("abcddd", 6, async (machines, brake) => {
     const ids = machines.idsOf(machines.on("d"));
     const owned = (await stateOf(machines)).members.reduce(
       (sum, { id, owns }) => sum + (ids.includes(id) ? owns : 0),
@@ -299,7 +303,7 @@ Deno.test("the nodes of a machine leave together: each partition moves once, and
   }));
 
 Deno.test("a leave is refused if one of its members is down, or if the living voters would be a minority", () =>
-  story("abcde", 5, async (machines) => {
+  scenario("abcde", 5, async (machines) => {
     const ids = machines.idsOf([1, 2, 3]), lost = await machines.lose(4);
     assertMatch(
       await machines.ask("leave", { ids: [ids[0]!, ...lost] }),

@@ -1,4 +1,8 @@
-/** The commands that change several members at once, as an operator types them. */
+/**
+ * Runs the CLI commands that change several members at once, such as `leave --machine` and `rebalance`. They must ask
+ * for confirmation before they give up several copies of a partition, and with `--wait` they must report success only
+ * if the change has completed.
+ */
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
@@ -30,7 +34,7 @@ async function lose({ cluster, world, sleep }: Stage, ...indexes: number[]): Pro
 }
 
 /** Plays on `nodes` members with data. In the end there must be `members`, and all keys. */
-function story(nodes: number, members: number, play: (stage: Stage) => Promise<void>): Promise<void> {
+function scenario(nodes: number, members: number, play: (stage: Stage) => Promise<void>): Promise<void> {
   return onStage({ nodes, hosts: HOSTS, zones: HOSTS }, async (stage) => {
     await using client = await stage.cluster.connect({ to: [0] });
     for (const key of KEYS) await client.put(key, key, { w: Math.min(nodes, 3) });
@@ -49,7 +53,7 @@ async function joinStaged(stage: Stage): Promise<void> {
 
 for (const [asked, who] of [[0, "stays"], [3, "leaves, too"]] as const) {
   Deno.test(`leave --machine --wait lists the members and waits for all, if the asked node ${who}`, () =>
-    story(5, 3, async (stage) => {
+    scenario(5, 3, async (stage) => {
       assertMatch(
         (await at(stage, asked, "leave --machine d.invalid --plan")).out,
         /"members":3|have 3 members/,
@@ -60,7 +64,7 @@ for (const [asked, who] of [[0, "stays"], [3, "leaves, too"]] as const) {
 }
 
 Deno.test("leave --wait fails if one of the members is removed by force instead of handing over its data", () =>
-  story(5, 3, async (stage) => {
+  scenario(5, 3, async (stage) => {
     await succeed(stage, 0, "background --pause");
     const left = at(stage, 0, `leave ${addressOf(3)} ${addressOf(4)} --wait`);
     await stage.until(async () => (await statusOf(stage, 0)).moves !== null);
@@ -70,7 +74,7 @@ Deno.test("leave --wait fails if one of the members is removed by force instead 
   }));
 
 Deno.test("force-remove --machine needs no confirmation if the machine has one copy of each partition", () =>
-  story(5, 3, async (stage) => {
+  scenario(5, 3, async (stage) => {
     assertMatch(
       (await at(stage, 0, "force-remove --machine d")).err,
       /no member runs on d; the machines are a.inv/,
@@ -81,13 +85,13 @@ Deno.test("force-remove --machine needs no confirmation if the machine has one c
   }));
 
 Deno.test("force-remove of two copies of a partition goes ahead when the operator answers yes", () =>
-  story(5, 3, async (stage) => {
+  scenario(5, 3, async (stage) => {
     await lose(stage, 2, 3);
     await succeed(stage, 0, `force-remove ${addressOf(2)} ${addressOf(3)} --wait`);
   }));
 
 Deno.test("staged members are healthy, and wait for a rebalance, whose --wait fails if it is cancelled", () =>
-  story(3, 5, async (stage) => {
+  scenario(3, 5, async (stage) => {
     await joinStaged(stage);
     await stage.sleep(10_000);
     for (const index of [0, 3]) {
@@ -105,13 +109,13 @@ Deno.test("staged members are healthy, and wait for a rebalance, whose --wait fa
   }));
 
 Deno.test("leave --wait confirms the departure of staged members, which have nothing to hand over", () =>
-  story(3, 3, async (stage) => {
+  scenario(3, 3, async (stage) => {
     await joinStaged(stage);
     await succeed(stage, 0, "leave --machine d.invalid --wait");
   }));
 
 Deno.test("several replace --wait share one change, and repeating one at the old address does no harm", () =>
-  story(5, 5, async (stage) => {
+  scenario(5, 5, async (stage) => {
     await lose(stage, 3, 4);
     const replace = (index: number, flags = "") =>
       succeed(stage, index, `replace ${addressOf(index)} ${KNOWN}${flags}`);
@@ -128,7 +132,7 @@ Deno.test("several replace --wait share one change, and repeating one at the old
 
 for (const [successor, where] of [[2, "the old"], [3, "a new"]] as const) {
   Deno.test(`the same replace command works again after the replacement at ${where} address was wiped`, () =>
-    story(3, 3, async (stage) => {
+    scenario(3, 3, async (stage) => {
       await lose(stage, 2);
       await stage.cluster.start(successor);
       await succeed(stage, successor, "background --pause");
@@ -143,7 +147,7 @@ for (const [successor, where] of [[2, "the old"], [3, "a new"]] as const) {
 }
 
 Deno.test("two members keep serving after the loss of two staged ones, and can remove them", () =>
-  story(2, 2, async (stage) => {
+  scenario(2, 2, async (stage) => {
     await stage.cluster.start(2);
     await joinStaged(stage);
     await lose(stage, 3, 4);

@@ -1,4 +1,8 @@
-/** Membership changes in clusters that hold data, while clients read and write: FAULTS 51, 55, 57 and 59. */
+/**
+ * Members join, leave and are replaced while clients read and write, so that partitions with data move between nodes
+ * (items 51, 55, 57 and 59 of `tests/FAULTS.md`). No acknowledged write may be lost, and a change that is not possible
+ * must be refused with a reason.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { nodeName, onStage, type Stage } from "../helpers/stage.ts";

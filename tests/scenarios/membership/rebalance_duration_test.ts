@@ -1,8 +1,9 @@
 /**
- * How long changes of several members take on the simulated clock, if all nodes have the same rate limit.
+ * Measures how long changes of several members take in simulated time, when all nodes have the same rate limit for
+ * transfers. The duration and the transferred bytes must stay within a fixed factor of their theoretical minimums.
  *
- * The least possible time is that in which the busiest receiver gets its bytes, or in which the living old members
- * send equal shares of all bytes, whichever is longer. `SHOW_TIMES=1` prints the figures.
+ * The minimum duration is the time that the busiest receiver needs to get its bytes, or the time that the surviving old
+ * members need to send equal shares of all bytes, whichever is longer. `SHOW_TIMES=1` prints the measurements.
  */
 
 import { transfersBetween } from "../../../actors/dynamo/ring/plan.ts";

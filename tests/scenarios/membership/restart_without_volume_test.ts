@@ -1,4 +1,7 @@
-/** An orchestrator starts members again without their volumes. */
+/**
+ * An orchestrator such as Kubernetes restarts members without their volumes, so they come back empty. The empty nodes
+ * must not serve requests or bootstrap a new cluster while a member with the old data may still exist.
+ */
 
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

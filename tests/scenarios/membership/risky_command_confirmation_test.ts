@@ -1,4 +1,7 @@
-/** No membership command makes a bad day worse without asking. The commands are typed as in a script. */
+/**
+ * A membership command that could fill the disks or reduce redundancy must warn the operator or ask for confirmation
+ * first, and must not report success before the change is complete. The tests run the CLI commands as a script would.
+ */
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Nodes that form a cluster: they ask each other at the same time, or their seeds are down when they ask. */
+/**
+ * New nodes form a cluster through their seeds, the addresses that they contact at startup. At most one cluster may be
+ * bootstrapped, even if the nodes start at the same time, a seed is down, or the founding node loses its disk.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";

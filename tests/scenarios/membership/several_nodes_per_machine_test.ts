@@ -1,4 +1,7 @@
-/** Several nodes on each machine, with the machine as their zone, as cli/docs/operate/several-nodes.md says. */
+/**
+ * Each machine runs several nodes and is their zone, as `cli/docs/operate/several-nodes.md` describes. The replicas of
+ * a partition must end up on different machines, so that the loss of a whole machine loses no acknowledged write.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,7 @@
-/** Very small clusters grow and shrink. All members but the first are slow, so they learn of each ring late. */
+/**
+ * No request may fail while a very small cluster grows or shrinks. All members but the first have a slow CPU, disk or
+ * network link, so they learn of each new ring late.
+ */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { findFailures, findForwardingFailures, type Resize } from "../helpers/resizing.ts";

@@ -1,4 +1,7 @@
-/** `--wait` says Ok only if its membership change is done, because the operator may delete a volume next. */
+/**
+ * A membership command with `--wait` must print `Ok` only once its change is complete, because the operator may delete
+ * a volume next. If the change is cancelled or its outcome is unknown, the command must fail.
+ */
 
 import { flagsFor } from "../../../actors/admin/advice.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

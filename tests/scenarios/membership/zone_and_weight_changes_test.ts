@@ -1,4 +1,7 @@
-/** Members that are restarted with other settings: zones, weights, and settings that must agree. */
+/**
+ * Members restart with a different zone, weight or quorum setting. The cluster must report the mismatch, and
+ * `rebalance` must apply new zones without losing data or failing a request.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

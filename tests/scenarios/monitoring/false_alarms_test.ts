@@ -1,4 +1,7 @@
-/** Routine events raise no false alarm, and `status` says what a node waits for. */
+/**
+ * Routine events, such as a join, a restore or a pause, must not raise a false alarm in `status` or in the log. While a
+ * node waits for something, `status` must say what it waits for.
+ */
 
 import { RecentHistory } from "../../../actors/admin/recent_events.ts";
 import { flagsFor } from "../../../actors/admin/advice.ts";

@@ -1,4 +1,7 @@
-/** No advice leads in a circle: an operator who only follows `denamo status` gets a healthy cluster back. */
+/**
+ * After members fail, an operator who does nothing but follow the advice of `denamo status` must end up with a healthy
+ * cluster. The advice must never lead in a circle.
+ */
 
 import type { Help } from "../../../actors/admin_rules/health_report.ts";
 import { showHealth } from "../../../cli/commands/health.ts";

@@ -1,4 +1,7 @@
-/** The problems that a node reports in its status, during failures and after recovery. */
+/**
+ * The status of a node must report each problem with its cause or remedy. The tests cover a lost quorum, a failing
+ * join, a disk that is nearly full, and an oversized partition.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { HealthReport } from "../../../actors/admin_rules/health_report.ts";

@@ -1,4 +1,7 @@
-/** The number of keys that a node reports is the number that a client would count. */
+/**
+ * The number of keys in a node's metrics, status and backups must be the number that a client would count, without old
+ * versions and deleted keys. Listing a store's partitions must not scan the deletion markers of emptied partitions.
+ */
 
 import { nodeMetrics } from "../../../net/http/metrics.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";

@@ -1,4 +1,4 @@
-/** How many lines nodes log while a problem lasts. */
+/** Nodes must log only a few lines while a problem persists, and no warning or error while a cluster forms normally. */
 
 import { HEALTH_CHECK_MS } from "../../../actors/admin/health.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

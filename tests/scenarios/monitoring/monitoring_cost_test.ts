@@ -1,4 +1,8 @@
-/** Looking at a cluster is free, and listings work in slices. These tests count reads and bytes. */
+/**
+ * Health checks and monitoring requests must read no records, and must not get more expensive as the data grows.
+ * Listings and pattern matching must work in small steps, so that they do not hold up other clients. The tests count
+ * storage reads and network bytes.
+ */
 
 import * as globModule from "../../../net/redis/datatypes/glob.ts";
 import { SimulatedStream } from "../../../storage/env/simulated/stream.ts";

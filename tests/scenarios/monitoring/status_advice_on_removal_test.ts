@@ -1,4 +1,7 @@
-/** What `status` advises before a removal, and during one that does not fit. */
+/**
+ * Removing a member can leave too few machines, or more data than the remaining disks can hold. `status` must then
+ * advise a remedy that works, such as replacing the member or cancelling the removal.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { type Stage, statusOf } from "../helpers/stage.ts";

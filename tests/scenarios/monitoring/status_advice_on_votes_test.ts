@@ -1,4 +1,7 @@
-/** Members cannot vote on membership changes. Their status must give the reason, and advice that works. */
+/**
+ * A member that may have forgotten its earlier votes, for example after a restore, must not vote on membership changes.
+ * `status` must then give the reason, and advice that works.
+ */
 
 import type { HealthReport } from "../../../actors/admin_rules/health_report.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,8 @@
-/** The operator waits for other actors. If one of them is slow, the operator neither crashes nor reports a crash. */
+/**
+ * The `operator` actor answers administrative requests such as `status`, and queries the node's other actors to do so.
+ * If one of those actors is slow, the request must fail with `timeout`, the node must still be able to start, and no
+ * actor may crash.
+ */
 
 import * as operatorModule from "../../../actors/admin/operator.ts";
 import * as storeModule from "../../../actors/replica_store/replica_store.ts";

@@ -1,4 +1,7 @@
-/** Traces of requests in a simulated cluster, as a trace collector such as Jaeger receives them. */
+/**
+ * Checks the traces that a simulated cluster sends to a trace collector such as Jaeger. The trace of a request must
+ * show the nodes and the steps involved, and an unreachable collector must not fail any request.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,8 @@
-/** When a cut ends, TCP delivers the bytes that it has held back. They must not undo what the client did meanwhile. */
+/**
+ * Tests Redis commands that a brief network partition delays. When the partition heals, TCP delivers the bytes that it
+ * has buffered, but the client may have failed over to another node in the meantime. The delayed commands must not undo
+ * the client's later writes.
+ */
 
 import { assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";

@@ -1,4 +1,7 @@
-/** Generates the table of `cli/docs/concepts/failure-modes.md`: each cell is what its calls do in a simulation. */
+/**
+ * Tests that the table in `cli/docs/concepts/failure-modes.md` is true, by simulating the failure and the calls of each
+ * cell. With `UPDATE_MANUAL=1`, the test rewrites the table from the results.
+ */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";
 import type { Client } from "../../../net/client/client.ts";

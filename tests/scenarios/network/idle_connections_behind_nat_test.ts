@@ -1,4 +1,8 @@
-/** Connections that rest behind a NAT, and clients whose process is frozen (`net/client/link.ts`). */
+/**
+ * Tests clients whose idle connections a NAT has silently dropped, and clients whose process was frozen
+ * (`net/client/link.ts`). The client must replace a dead connection so that its next call succeeds soon, and must keep
+ * a connection whose node is merely slow.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import type { Clock } from "../../../storage/env/environment.ts";

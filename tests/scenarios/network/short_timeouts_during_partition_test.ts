@@ -1,4 +1,7 @@
-/** Calls with short timeouts during a network partition, before gossip has reported the isolated node as down. */
+/**
+ * Tests calls with short timeouts during a network partition, before gossip has reported the isolated node as down.
+ * Such calls must soon succeed again, and a single attempt to take a lock must survive the failover of its leader.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** A plain write needs any two machines, also right after a cut that nobody has noticed yet. */
+/**
+ * Tests the guarantee that a plain write needs only any two machines. Every write on the two-node side of a network
+ * partition must succeed, even before failure detection has noticed the partition.
+ */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { nodeName, onStage, others } from "../helpers/stage.ts";

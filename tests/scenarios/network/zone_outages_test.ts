@@ -1,4 +1,8 @@
-/** Checks the section "Data centres" of the manual. `tests/scenarios/client/latency_aware_routing_test.ts` has the zone that is far away. */
+/**
+ * Checks the section "Data centres" of `cli/docs/operate/zones.md`: how many round trips between zones each call costs,
+ * and what each side of a network partition serves. `tests/scenarios/client/latency_aware_routing_test.ts` covers a
+ * zone that is much farther away than the others.
+ */
 
 import { hostOf } from "../../../storage/env/simulated/network.ts";
 import type { Client } from "../../../net/client/client.ts";

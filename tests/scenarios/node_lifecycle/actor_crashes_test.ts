@@ -1,4 +1,7 @@
-/** Actors of a node crash while clients work. The cluster must keep serving, and `status` must count the restarts. */
+/**
+ * The actors of a node crash while clients make requests. Their supervisors must restart them, the cluster must keep
+ * serving, and `status` must count the restarts. If an actor crashes too often, its node must exit and give the reason.
+ */
 
 import { INTENSITY } from "../../../actors/node/tree.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";

@@ -1,4 +1,7 @@
-/** One input hits a bug, and its client sends it again and again, to every node (`actors/calls/bugs.ts`). */
+/**
+ * A request triggers a bug, and its client sends it repeatedly to every node. Only that request may fail: the bug must
+ * be logged and counted, and must not bring down any node (see `actors/calls/bugs.ts`).
+ */
 
 import * as change from "../../../actors/dynamo/atomic/change.ts";
 import * as draft from "../../../actors/dynamo/atomic/draft.ts";

@@ -1,4 +1,8 @@
-/** The steps of a planned stop (`actors/node/drain.ts`). `tests/real_processes/node_lifecycle/rolling_restart_test.ts` has real processes. */
+/**
+ * A node that is stopped gracefully must finish the requests in flight, direct its clients to other nodes, and exit by
+ * its deadline, so that a rolling restart fails no call (see `actors/node/drain.ts`).
+ * `tests/real_processes/node_lifecycle/rolling_restart_test.ts` tests rolling restarts with real processes.
+ */
 
 import { DRAIN_MS, HANG_UP_MS, REDIS_HANG_UP_MS } from "../../../actors/calls/timeouts.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";

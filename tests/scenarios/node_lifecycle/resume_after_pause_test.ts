@@ -1,4 +1,7 @@
-/** A node that wakes from a stall must not take old commands or old gossip for new ones. */
+/**
+ * A node resumes after a long pause of its process. It must not run the commands that were queued before or during the
+ * pause, because their clients may have written newer values since, and it must not rely on outdated gossip.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";

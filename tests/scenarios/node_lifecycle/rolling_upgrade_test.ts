@@ -1,4 +1,7 @@
-/** Members that speak different versions of the protocol: an upgrade, a downgrade, and an incompatible version. */
+/**
+ * Members speak different versions of the protocol during a rolling upgrade or downgrade. No call may fail and no write
+ * may be lost, and a member with an incompatible major version must be refused.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { CapturedPacket } from "../../../storage/env/simulated/links.ts";

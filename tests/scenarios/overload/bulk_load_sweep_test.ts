@@ -1,4 +1,10 @@
-/** `BULK_CASES=200` plays more fresh cases, and `BULK_SEED` sets the first seed. */
+/**
+ * Bulk loads write faster than the disks can sustain. The stores must throttle the writers instead of failing their
+ * writes, and the data must be readable afterwards.
+ *
+ * The tests run a list of fixed cases, and then randomly generated ones. `BULK_CASES=200` runs more random cases, and
+ * `BULK_SEED` sets their first seed.
+ */
 
 import { assert } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";

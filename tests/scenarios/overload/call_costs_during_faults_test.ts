@@ -1,13 +1,14 @@
 /**
- * A call must cost about the same during faults and maintenance as at rest. Otherwise a cluster loses its capacity
- * just when it needs it, and no benchmark of a calm cluster shows that.
+ * A call must cost about the same during faults and maintenance as in a healthy, idle cluster. Otherwise a cluster
+ * loses capacity just when it needs it most, and no benchmark of a healthy cluster would reveal that.
  *
- * Each test drives a cluster through some states, and measures the costs in each. No cell may exceed twice its cost
- * at rest, unless `EXCEPTIONS` says why. Each call is the first of its kind on its key since the key was last written,
- * because in a large store a cost "only once for each key" lasts for days. A cost once for each partition, such as a
- * new term, is left out.
+ * Each test takes a cluster through several states, and measures the costs of each kind of call in each state. No cost
+ * may exceed twice its value in the healthy cluster, unless `EXCEPTIONS` gives a reason. Each measured call is the
+ * first of its kind on its key since the key was last written, because in a large store even a cost that is paid only
+ * once per key persists for days. Costs that are paid once per partition, such as starting a new leader term, are
+ * excluded.
  *
- * Background work is paused. So it is not counted, and each state lasts until the test ends it.
+ * Background work is paused, so that it is not counted and each state lasts until the test ends it.
  */
 
 import { storedKeyOf } from "../../../actors/dynamo/object/stored_key.ts";

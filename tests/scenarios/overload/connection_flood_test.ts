@@ -1,3 +1,8 @@
+/**
+ * Clients on many connections send more requests than a node may have in flight. The excess requests must wait in their
+ * sockets, so that the node still answers another client promptly.
+ */
+
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { nodeName, onStage } from "../helpers/stage.ts";

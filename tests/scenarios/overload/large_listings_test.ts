@@ -1,4 +1,7 @@
-/** `list` follows the rule for large calls (`actors/calls/large_calls.ts`). */
+/**
+ * `list` calls that return large values must wait for a memory permit like other large calls
+ * (`actors/calls/large_calls.ts`). Many such calls at once must all succeed, and must not block small listings.
+ */
 
 import { Records } from "../../../actors/replica_store/records.ts";
 import type { Client } from "../../../net/client/client.ts";

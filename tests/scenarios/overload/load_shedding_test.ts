@@ -1,4 +1,7 @@
-/** Overload: clients ask for more work than the nodes can do (FAULTS 63). */
+/**
+ * Clients request more work than the nodes can do (item 63 of `tests/FAULTS.md`). A refused write must have no effect,
+ * an acknowledged write must never be lost, and the cluster must recover as soon as the load ends.
+ */
 
 import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";

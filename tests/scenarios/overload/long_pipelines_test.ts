@@ -1,4 +1,8 @@
-/** Redis clients that send a whole pipeline before they read a reply, as redis-py does. */
+/**
+ * Redis clients send a whole pipeline before they read any reply, as redis-py does. The node must neither deadlock with
+ * such a client nor exceed its memory budget: it either completes the pipeline, or fails the commands that have not
+ * run.
+ */
 
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { Terms } from "../../../actors/replica_store/terms.ts";
@@ -15,13 +19,13 @@ const SPLIT = /^-ERR this command has not run.*split the pipeline/;
 /** With the first budget, a session stops at its limit of unread replies. With the second, it waits for memory. */
 const BUDGETS = { "for its client": 32 * MIB, "for memory": 8 * MIB };
 
-interface Story extends Stage {
+interface Scenario extends Stage {
   connect(): Promise<RedisClient>;
   readonly warnings: readonly string[];
 }
 
 /** Defines a test with one node, whose clients must stay within the budget, and leave it empty. */
-function story(title: string, requestsBytes: number, play: (story: Story) => Promise<void>): void {
+function scenario(title: string, requestsBytes: number, play: (scenario: Scenario) => Promise<void>): void {
   testWithSubstitutes(title, async () => {
     let measure = () => 0;
     let peakBytes = 0;
@@ -67,14 +71,18 @@ const isRight = (answer: Answer, index: number) => answer === (index % 2 === 0 ?
 for (const [cause, requestsBytes] of Object.entries(BUDGETS)) {
   const fittingPairs = Math.floor(0.4 * requestsBytes / VALUE.length);
 
-  story(`a pipeline that waits ${cause} is read ahead, and succeeds`, requestsBytes, async ({ connect }) => {
-    const client = await connect();
-    for (let round = 0; round < 2; round++) {
-      assert((await client.pipeline(pairs(fittingPairs))).every(isRight));
-    }
-  });
+  scenario(
+    `a pipeline that waits ${cause} is read ahead, and succeeds`,
+    requestsBytes,
+    async ({ connect }) => {
+      const client = await connect();
+      for (let round = 0; round < 2; round++) {
+        assert((await client.pipeline(pairs(fittingPairs))).every(isRight));
+      }
+    },
+  );
 
-  story(
+  scenario(
     `a pipeline that waits ${cause} and outgrows the memory gets an error for each command that has not run`,
     requestsBytes,
     async ({ connect, warnings }) => {
@@ -94,7 +102,7 @@ for (const [cause, requestsBytes] of Object.entries(BUDGETS)) {
   );
 }
 
-story(
+scenario(
   "the last commands of a refused pipeline get errors, even if they arrive late",
   8 * MIB,
   async ({ connect, sleep }) => {
@@ -114,7 +122,7 @@ story(
 );
 
 for (const [kind, text] of Object.entries({ commands: "INCR n\r\n", garbage: "*x\r\n" })) {
-  story(
+  scenario(
     `a client that keeps sending ${kind} after a refused pipeline is disconnected`,
     8 * MIB,
     async ({ connect, sleep }) => {
@@ -132,12 +140,12 @@ for (const [kind, text] of Object.entries({ commands: "INCR n\r\n", garbage: "*x
   );
 }
 
-story("a pipeline of SETs may have more bytes than the memory", 4 * MIB, async ({ connect }) => {
+scenario("a pipeline of SETs may have more bytes than the memory", 4 * MIB, async ({ connect }) => {
   const answers = await (await connect()).pipeline(times(500, (n) => `SET k${n} ${VALUE}`));
   assertEquals(new Set(answers), new Set(["OK"]));
 });
 
-story(
+scenario(
   "a client that never reads loses its input to one that needs the memory",
   48 * MIB,
   async ({ connect, sleep }) => {
@@ -147,7 +155,7 @@ story(
   },
 );
 
-story(
+scenario(
   "a client that reads late gets all replies, if the memory is not full",
   32 * MIB,
   async ({ connect, sleep }) => {
@@ -158,24 +166,28 @@ story(
   },
 );
 
-story("input that was read ahead does not run after a stall", 32 * MIB, async ({ connect, world, sleep }) => {
-  const client = await connect();
-  await client.write(encoded([...pairs(300), "SET late old"]));
-  world.pauseNode("node1");
-  await sleep(6_000);
-  world.resumeNode("node1");
-  await sleep(1_000);
-  await assertRejects(
-    async () => {
-      for (let index = 0; index <= 600; index++) await client.read();
-    },
-    Error,
-    "closed",
-  );
-  assertEquals(await (await connect()).ask("GET late"), null);
-});
+scenario(
+  "input that was read ahead does not run after a stall",
+  32 * MIB,
+  async ({ connect, world, sleep }) => {
+    const client = await connect();
+    await client.write(encoded([...pairs(300), "SET late old"]));
+    world.pauseNode("node1");
+    await sleep(6_000);
+    world.resumeNode("node1");
+    await sleep(1_000);
+    await assertRejects(
+      async () => {
+        for (let index = 0; index <= 600; index++) await client.read();
+      },
+      Error,
+      "closed",
+    );
+    assertEquals(await (await connect()).ask("GET late"), null);
+  },
+);
 
-story(
+scenario(
   "a pipeline goes on if the socket takes only some of the unread replies",
   64 * MIB,
   async ({ connect, sleep }) => {
@@ -190,13 +202,17 @@ story(
   },
 );
 
-story("QUIT in the middle of a pipeline does not leave both sides waiting", 32 * MIB, async ({ connect }) => {
-  const client = await connect();
-  await client.write(encoded([...pairs(50), "QUIT", ...pairs(50)]));
-  for (let index = 0; index <= 100; index++) assert(isRight(await client.read(), index));
-});
+scenario(
+  "QUIT in the middle of a pipeline does not leave both sides waiting",
+  32 * MIB,
+  async ({ connect }) => {
+    const client = await connect();
+    await client.write(encoded([...pairs(50), "QUIT", ...pairs(50)]));
+    for (let index = 0; index <= 100; index++) assert(isRight(await client.read(), index));
+  },
+);
 
-story("a node with many such clients serves others", 16 * MIB, async ({ connect, sleep }) => {
+scenario("a node with many such clients serves others", 16 * MIB, async ({ connect, sleep }) => {
   const commands = pairs(500);
   let isLoaded = true;
   const loads = times(10, async () => (await connect()).pipeline(commands));
@@ -210,7 +226,7 @@ story("a node with many such clients serves others", 16 * MIB, async ({ connect,
 });
 
 for (const keyCount of [1, 3]) {
-  story(
+  scenario(
     `6,000 pipelined HSETs of ${keyCount} keys need few rewrites`,
     32 * MIB,
     async ({ connect, world }) => {
@@ -233,14 +249,14 @@ for (const keyCount of [1, 3]) {
 }
 
 for (const command of ["GETEX k", "GETRANGE k 0 -1"]) {
-  story(`the replies to many ${command} may exceed the memory together`, 8 * MIB, async ({ connect }) => {
+  scenario(`the replies to many ${command} may exceed the memory together`, 8 * MIB, async ({ connect }) => {
     const client = await connect();
     await client.ask(`SET k ${VALUE}`);
     assertEquals(new Set(await client.pipeline(times(1_500, () => command))), new Set([VALUE]));
   });
 }
 
-story("a command that makes a list too large fails alone in its step", 64 * MIB, async ({ connect }) => {
+scenario("a command that makes a list too large fails alone in its step", 64 * MIB, async ({ connect }) => {
   const client = await connect();
   await client.ask(`RPUSH l ${"x".repeat(8 * MIB - 10_000)}`);
   const answers = await client.pipeline(["RPUSH l a", "RPUSH l b", `RPUSH l ${VALUE}`, "RPUSH l c"]);

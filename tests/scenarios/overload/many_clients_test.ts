@@ -1,4 +1,8 @@
-/** Crowds of workers and clients, locks in a flood, and a peak on slow disks (`actors/kv/admission.ts`). */
+/**
+ * Admission control (`actors/kv/admission.ts`) must be fair when many clients compete. Clients that flood a node must
+ * not starve a client with few requests or make a holder lose its lock, and workers whose calls are merely slow must
+ * not be refused.
+ */
 
 import { Admission } from "../../../actors/kv/admission.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Clients that want more memory than a node has. After each story, every budget must be back at 0. */
+/**
+ * The requests and replies of clients need more memory than a node has. The node must stay within its memory budgets by
+ * delaying or refusing requests, and after each scenario all reserved memory must have been released.
+ */
 
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { Client } from "../../../net/client/client.ts";
@@ -11,7 +14,7 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 
-/** The stories are a quarter of the real size: a value of this size stands for 1 MiB in the smallest budget. */
+/** The scenarios are a quarter of the real size: a value of this size stands for 1 MiB in the smallest budget. */
 const UNIT = 256 * 1024;
 const KEYS = Array.from({ length: 32 }, (_, i) => `k${i}`);
 const text = (sizeBytes: number) => new Uint8Array(sizeBytes).fill(120);
@@ -23,7 +26,7 @@ const lengths = (answers: readonly Answer[]) =>
 const encoded = (lines: readonly string[]) =>
   concatBytes(...lines.map((line) => encodeCommand(line.split(" "))));
 
-interface Story {
+interface Scenario {
   readonly cluster: Cluster;
   /** Connects to the Redis port of the first node. */
   connect(): Promise<RedisClient>;
@@ -33,7 +36,7 @@ interface Story {
   peakBytes(): number;
 }
 
-async function story(run: (story: Story) => Promise<void>): Promise<void> {
+async function scenario(run: (scenario: Scenario) => Promise<void>): Promise<void> {
   const budgets = new Set<MemoryBudget>();
   let peakBytes = 0;
   let memory: MemoryBudget | undefined;
@@ -86,7 +89,7 @@ const READERS = {
 
 for (const [name, commands] of Object.entries(READERS)) {
   Deno.test(`clients that each read half the budget with ${name} all get their values, beside some that read nothing`, () =>
-    story(async ({ connect, fill }) => {
+    scenario(async ({ connect, fill }) => {
       await fill(KEYS, UNIT);
       await times(2, async () => (await connect()).write(encoded(READERS["pipelined GETs"])));
       await times(5, async () => {
@@ -97,7 +100,7 @@ for (const [name, commands] of Object.entries(READERS)) {
 }
 
 Deno.test("native clients that each read half the budget at one node all get their values", () =>
-  story(async ({ cluster, fill, peakBytes }) => {
+  scenario(async ({ cluster, fill, peakBytes }) => {
     await fill(KEYS, UNIT);
     await times(5, async (index) => {
       const environment = cluster.simulation!.environment(`native${index}`);
@@ -108,7 +111,7 @@ Deno.test("native clients that each read half the budget at one node all get the
   }));
 
 Deno.test("clients that read no large replies stay within the budget, and others still read the same keys", () =>
-  story(async ({ cluster, connect, fill, memory }) => {
+  scenario(async ({ cluster, connect, fill, memory }) => {
     await fill(KEYS, UNIT);
     const other = await connect();
     await other.pipeline([["SADD", "set", text(10_000)]]);
@@ -126,7 +129,7 @@ Deno.test("clients that read no large replies stay within the budget, and others
   }));
 
 Deno.test("many medium values count like a few large ones, even if their readers share the reads", () =>
-  story(async ({ cluster, connect, fill, memory }) => {
+  scenario(async ({ cluster, connect, fill, memory }) => {
     await fill(KEYS, 60_000);
     const command = encoded([`MGET ${Array(4).fill(KEYS).flat().join(" ")}`]);
     await times(100, async () => (await connect()).write(command));
@@ -135,7 +138,7 @@ Deno.test("many medium values count like a few large ones, even if their readers
   }));
 
 Deno.test("a reply that can never fit is refused, but commands that keep no values succeed", () =>
-  story(async ({ connect, fill }) => {
+  scenario(async ({ connect, fill }) => {
     const keys = KEYS.slice(0, 11);
     await fill(keys, 4 * UNIT);
     const client = await connect();
@@ -151,7 +154,7 @@ Deno.test("a reply that can never fit is refused, but commands that keep no valu
   }));
 
 Deno.test("a change whose reply must first get its memory takes effect once", () =>
-  story(async ({ connect, fill }) => {
+  scenario(async ({ connect, fill }) => {
     const client = await connect();
     for (const key of KEYS.slice(0, 6)) {
       await fill([key], UNIT);
@@ -167,7 +170,7 @@ Deno.test("a change whose reply must first get its memory takes effect once", ()
   }));
 
 Deno.test("large requests wait before their bodies are read, also within MULTI, and all succeed", () =>
-  story(async ({ connect, memory }) => {
+  scenario(async ({ connect, memory }) => {
     const set = (key: string) => ["SET", key, text(4 * UNIT)];
     await times(16, async (i) => {
       const commands = i % 2 ? [set(`k${i}`)] : ["MULTI", set(`k${i}`), set(`k${i}`), "EXEC"];
@@ -177,7 +180,7 @@ Deno.test("large requests wait before their bodies are read, also within MULTI, 
   }));
 
 Deno.test("a client that announces a large body and sends little is disconnected only once others wait", () =>
-  story(async ({ cluster, connect, memory }) => {
+  scenario(async ({ cluster, connect, memory }) => {
     const slow = await connect();
     await slow.write(encodeUtf8(`*2\r\n$4\r\nECHO\r\n$${30 * UNIT}\r\n${"x".repeat(2_048)}`));
     await cluster.sleep(20_000);
@@ -188,7 +191,7 @@ Deno.test("a client that announces a large body and sends little is disconnected
   }));
 
 Deno.test("one message of 1 MB reaches 300 subscribers, and counts once", () =>
-  story(async ({ connect, peakBytes }) => {
+  scenario(async ({ connect, peakBytes }) => {
     const subscribers = await times(300, connect);
     await Promise.all(
       subscribers.map((subscriber, i) => subscriber.ask(i % 2 ? "SUBSCRIBE c" : `PSUBSCRIBE [c${i}]`)),
@@ -199,7 +202,7 @@ Deno.test("one message of 1 MB reaches 300 subscribers, and counts once", () =>
   }));
 
 Deno.test("a port that crashes gives back the bytes of its unanswered requests", () =>
-  story(async ({ cluster, connect, memory }) => {
+  scenario(async ({ cluster, connect, memory }) => {
     cluster.simulation!.network.partition(["node1"], ["node2", "node3"]);
     for (const name of ["SET", "PUBLISH"]) {
       await (await connect()).write(encodeCommand([name, "k", text(UNIT)]));

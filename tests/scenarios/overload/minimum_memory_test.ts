@@ -1,4 +1,7 @@
-/** Nodes with the least memory have short queues and small memtables, but take the same calls. */
+/**
+ * A node with the smallest allowed memory setting has short queues and small memtables. It must still handle concurrent
+ * reads and writes of values of the maximum size, and keep serving small writes meanwhile.
+ */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

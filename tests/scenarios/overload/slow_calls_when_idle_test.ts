@@ -1,4 +1,7 @@
-/** Calls that are slow on an idle cluster. Admission (`actors/kv/admission.ts`) must not take them for an overload. */
+/**
+ * Calls can be slow on a cluster that is not overloaded, because they contend for one key or wait for a slow disk.
+ * Admission control (`actors/kv/admission.ts`) must not mistake this for overload and hold up unrelated calls.
+ */
 
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";

@@ -1,4 +1,7 @@
-/** A write waits for admission while its node stalls or is cut off. Its client writes a newer value elsewhere. */
+/**
+ * A write waits in the admission queue while its node stalls or is isolated by a network partition, and meanwhile its
+ * client writes a newer value through another node. The queued write must not run afterwards and overwrite that value.
+ */
 
 import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
 import { Admission } from "../../../actors/kv/admission.ts";
@@ -47,7 +50,7 @@ function play(port: "Redis" | "HTTP", fault: "stall" | "cut" | "hang-up"): Promi
       port: PORT,
     });
     const release = holdNextCall();
-    // A simulated HTTP port has no connections, so the story says when its client has hung up.
+    // A simulated HTTP port has no connections, so the scenario says when its client has hung up.
     let isStale = false;
     const sent = port === "Redis"
       ? redis.write(encodeCommand(["SET", "k", "old"]))

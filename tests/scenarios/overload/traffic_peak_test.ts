@@ -1,4 +1,8 @@
-/** A peak of traffic at each port (`actors/kv/admission.ts`). `tests/scenarios/overload/night/traffic_peak_test.ts` has further cases. */
+/**
+ * Admission control (`actors/kv/admission.ts`) must keep a node serving during a traffic peak: the HTTP port answers
+ * excess requests with status 503, and the Redis port slows its clients down. The more expensive cases are in
+ * `night/traffic_peak_test.ts`.
+ */
 
 import { Admission } from "../../../actors/kv/admission.ts";
 import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";

@@ -1,4 +1,8 @@
-/** A full backlog slows writers down, and fails none of them. `bulk_load_sweep_test.ts` has whole loads. */
+/**
+ * When the backlog of writes that wait for a store's disk is full, writers must be slowed down rather than refused. A
+ * write may fail only if the backlog stays full for seconds, and must then have no effect. `bulk_load_sweep_test.ts`
+ * tests complete bulk loads.
+ */
 
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
@@ -15,7 +19,7 @@ import { nodeName, onStage, others, replicasOf, type Stage } from "../helpers/st
 
 const SYNC_MS = 20;
 
-interface Story extends Stage {
+interface Scenario extends Stage {
   connect(index: number): Promise<RedisClient>;
   now(): number;
   /** The nodes whose engines refuse every write as `overloaded`. */
@@ -23,7 +27,7 @@ interface Story extends Stage {
   readonly fullHints: Set<number>;
 }
 
-function story(nodes: number, play: (story: Story) => Promise<void>): Promise<void> {
+function scenario(nodes: number, play: (scenario: Scenario) => Promise<void>): Promise<void> {
   const full = new Set<number>();
   const fullHints = new Set<number>();
   const internals: ClusterInternals = (index) => ({
@@ -54,7 +58,7 @@ const times = <T>(length: number, make: (index: number) => T) => Array.from({ le
 
 for (const busy of [[0, 1, 2], [0, 1], [1, 2]]) {
   Deno.test(`while the nodes ${busy} have a full backlog for 2 s, writes wait, and then act once and in order`, () =>
-    story(3, async ({ cluster, connect, full, sleep }) => {
+    scenario(3, async ({ cluster, connect, full, sleep }) => {
       const [redis, native] = [await connect(0), await cluster.connect({ to: [0] })];
       await redis.pipeline(["DEL n0", "DEL n1"]); // the other keys still need their terms
       for (const index of busy) full.add(index);
@@ -70,7 +74,7 @@ for (const busy of [[0, 1, 2], [0, 1], [1, 2]]) {
 }
 
 Deno.test("if the backlog stays full, each step fails definitely after 3 s, also one that commands share", () =>
-  story(1, async ({ connect, full, now, sleep }) => {
+  scenario(1, async ({ connect, full, now, sleep }) => {
     const client = await connect(0);
     await client.ask("SET n 0");
     full.add(0);
@@ -86,7 +90,7 @@ Deno.test("if the backlog stays full, each step fails definitely after 3 s, also
   }));
 
 Deno.test("a step that waits for the backlog is not repeated after a stall", () =>
-  story(1, async ({ connect, full, sleep, world }) => {
+  scenario(1, async ({ connect, full, sleep, world }) => {
     const client = await connect(0);
     await client.ask("SET k first");
     full.add(0);
@@ -106,21 +110,21 @@ interface OwnersFault {
   readonly isSloppy: boolean;
   readonly maxMs: number;
   /** The node that gets the call is the first owner, or the first fallback. */
-  inject(story: Story, owners: readonly number[], fallbacks: readonly number[]): unknown;
+  inject(scenario: Scenario, owners: readonly number[], fallbacks: readonly number[]): unknown;
 }
 
-function fill({ sleep }: Story, stores: Set<number>, nodes: readonly number[], forMs = Infinity): void {
+function fill({ sleep }: Scenario, stores: Set<number>, nodes: readonly number[], forMs = Infinity): void {
   for (const index of nodes) stores.add(index);
   if (forMs < Infinity) void sleep(forMs).then(() => stores.clear());
 }
 
-function slowSyncs({ world }: Story, nodes: readonly number[], syncMs: number): void {
+function slowSyncs({ world }: Scenario, nodes: readonly number[], syncMs: number): void {
   for (const index of nodes) {
     Object.assign(world.disk(nodeName(index)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
   }
 }
 
-async function kill({ cluster, sleep }: Story, nodes: readonly number[], sinceMs: number): Promise<void> {
+async function kill({ cluster, sleep }: Scenario, nodes: readonly number[], sinceMs: number): Promise<void> {
   for (const index of nodes) cluster.kill(index);
   await sleep(sinceMs);
 }
@@ -131,45 +135,45 @@ const OWNERS_FAULTS: OwnersFault[] = [
       name: `${count} owners are busy for ${forMs} ms`,
       isSloppy: forMs === Infinity,
       maxMs: Math.min(forMs + 700, 4_600),
-      inject: (story, owners) => fill(story, story.full, owners.slice(-count), forMs),
+      inject: (scenario, owners) => fill(scenario, scenario.full, owners.slice(-count), forMs),
     }))
   ),
   {
     name: "the syncs of two owners take 700 ms",
     isSloppy: false,
     maxMs: 4_000,
-    inject: (story, owners) => slowSyncs(story, owners.slice(1), 700),
+    inject: (scenario, owners) => slowSyncs(scenario, owners.slice(1), 700),
   },
   {
     name: "the disks of two owners hang",
     isSloppy: true,
     maxMs: 4_600,
-    inject: (story, owners) => slowSyncs(story, owners.slice(1), 20_000),
+    inject: (scenario, owners) => slowSyncs(scenario, owners.slice(1), 20_000),
   },
   ...[0, 15_000].flatMap((sinceMs): OwnersFault[] => [{
     name: `one owner stays busy, and two have been dead for ${sinceMs} ms`,
     isSloppy: true,
     maxMs: 2_500,
-    async inject(story, owners) {
-      await kill(story, owners.slice(1), sinceMs);
-      fill(story, story.full, owners);
+    async inject(scenario, owners) {
+      await kill(scenario, owners.slice(1), sinceMs);
+      fill(scenario, scenario.full, owners);
     },
   }, {
     name: `two owners are busy for a moment, and one has been dead for ${sinceMs} ms`,
     isSloppy: false,
     maxMs: 2_500,
-    async inject(story, owners) {
-      await kill(story, owners.slice(2), sinceMs);
-      fill(story, story.full, owners, 1_500);
+    async inject(scenario, owners) {
+      await kill(scenario, owners.slice(2), sinceMs);
+      fill(scenario, scenario.full, owners, 1_500);
     },
   }]),
   {
     name: "two owners are dead, and the fallbacks are busy for a moment",
     isSloppy: true,
     maxMs: 2_500,
-    async inject(story, owners, fallbacks) {
-      await kill(story, owners.slice(1), 15_000);
-      fill(story, story.fullHints, fallbacks, 1_500);
+    async inject(scenario, owners, fallbacks) {
+      await kill(scenario, owners.slice(1), 15_000);
+      fill(scenario, scenario.fullHints, fallbacks, 1_500);
     },
   },
 ];
@@ -177,28 +181,30 @@ const OWNERS_FAULTS: OwnersFault[] = [
 for (const { name, isSloppy, maxMs, inject } of OWNERS_FAULTS) {
   for (const via of ["an owner", "another node"]) {
     Deno.test(`if ${name}, writes through ${via} succeed, and are ${isSloppy ? "sloppy" : "not sloppy"}`, () =>
-      story(5, async (story) => {
-        const owners = await replicasOf(await story.cluster.connect(), "{k}");
+      scenario(5, async (scenario) => {
+        const owners = await replicasOf(await scenario.cluster.connect(), "{k}");
         const fallbacks = others(5, ...owners);
-        const writer = await story.cluster.connect({ to: [via === "an owner" ? owners[0]! : fallbacks[0]!] });
-        await inject(story, owners, fallbacks);
-        const beganAt = story.now();
+        const writer = await scenario.cluster.connect({
+          to: [via === "an owner" ? owners[0]! : fallbacks[0]!],
+        });
+        await inject(scenario, owners, fallbacks);
+        const beganAt = scenario.now();
         const results = await Promise.all([writer.put("{k}put", "v"), writer.set("{k}set", "v")]);
         assertEquals(results.map(({ sloppy }) => sloppy), [isSloppy, isSloppy]);
-        assert(story.now() - beganAt <= maxMs, `${story.now() - beganAt} ms`);
+        assert(scenario.now() - beganAt <= maxMs, `${scenario.now() - beganAt} ms`);
       }));
   }
 }
 
 Deno.test("once a write has found that the disks of two owners hang, later writes go to the fallbacks early", () =>
-  story(5, async (story) => {
-    const owners = await replicasOf(await story.cluster.connect(), "{k}");
-    const writer = await story.cluster.connect({ to: [owners[0]!] });
-    slowSyncs(story, owners.slice(1), 20_000);
+  scenario(5, async (scenario) => {
+    const owners = await replicasOf(await scenario.cluster.connect(), "{k}");
+    const writer = await scenario.cluster.connect({ to: [owners[0]!] });
+    slowSyncs(scenario, owners.slice(1), 20_000);
     await writer.put("{k}first", "v");
-    const beganAt = story.now();
+    const beganAt = scenario.now();
     assert((await writer.put("{k}second", "v")).sloppy);
-    assert(story.now() - beganAt < 400);
+    assert(scenario.now() - beganAt < 400);
   }));
 
 for (const engine of ENGINES) {

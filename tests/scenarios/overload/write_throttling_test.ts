@@ -1,6 +1,7 @@
 /**
- * Shared keys and graceful restarts while every store throttles its writes. The stores use the real throttle, but with
- * a fixed pressure, so that each test covers the whole range of waits. `bulk_load_sweep_test.ts` has real backlogs.
+ * While every store throttles its writes, neither contention for a shared key nor a graceful restart may fail a call.
+ * The stores use the real throttle, but with a fixed pressure, so that each test covers the whole range of delays.
+ * `bulk_load_sweep_test.ts` tests throttling with real backlogs.
  */
 
 import { DRAIN_MS } from "../../../actors/calls/timeouts.ts";

@@ -1,4 +1,8 @@
-/** Commands that make many requests stop when their session is stale, and only then. */
+/**
+ * Tests Redis commands that make many internal requests, such as `KEYS` or a long transaction. Such a command must stop
+ * once its client has disconnected and the default deadline has passed, but must continue for as long as the client
+ * waits.
+ */
 
 import { Kv } from "../../../actors/kv/kv.ts";
 import { encodeCommand, type RedisClient } from "../../../net/redis/testing/redis_client.ts";

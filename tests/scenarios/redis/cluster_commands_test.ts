@@ -1,3 +1,9 @@
+/**
+ * Tests the Redis port in Cluster mode: the slot map, `MOVED` redirections, and commands such as `SCAN` and `FLUSHDB`
+ * that clients send to every master. The nodes must agree on the map and move the slots of a failed node. A change of
+ * the map must neither reorder a pipeline nor make a listing silently miss keys.
+ */
+
 import type { NodeOptions } from "../../../actors/node/options.ts";
 import { slotOf, SLOTS } from "../../../actors/dynamo/ring/slots.ts";
 import { RECOVERY_MS } from "../../../actors/calls/timeouts.ts";

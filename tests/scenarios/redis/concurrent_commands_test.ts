@@ -1,5 +1,6 @@
 /**
- * Several connections at all nodes use the same keys at the same time. Each promise has a planted bug that breaks it.
+ * Tests that Redis commands stay atomic when connections at all nodes use the same keys at the same time: a race has
+ * exactly one winner, and no update is lost. Planted bugs show that the checks detect a violation.
  */
 
 import { KeySpace } from "../../../net/redis/datatypes/key_space.ts";
@@ -24,17 +25,18 @@ import type { WatchedKey } from "../../../net/redis/watched_key.ts";
 
 const ROUNDS = 20;
 
-type Story = (
+type Scenario = (
   clients: readonly RedisClient[],
   cluster: Cluster,
   connect: (node: number) => Promise<RedisClient>,
 ) => Promise<void>;
 
-/** Runs a story with six connections, two at each node. */
-function play(story: Story): Promise<void> {
+/** Runs a scenario with six connections, two at each node. */
+function play(scenario: Scenario): Promise<void> {
   return simulated(
     1,
-    async (connect, cluster) => story(await Promise.all([0, 1, 2, 0, 1, 2].map(connect)), cluster, connect),
+    async (connect, cluster) =>
+      scenario(await Promise.all([0, 1, 2, 0, 1, 2].map(connect)), cluster, connect),
   );
 }
 
@@ -43,12 +45,12 @@ async function last(client: RedisClient, commands: string): Promise<Answer> {
   return (await client.pipeline(commands.split("|"))).at(-1)!;
 }
 
-/** Tests a story, and that its check with the message `broken` fails after `plant`. */
-function promise(title: string, story: Story, bug: string, plant: () => void, broken: string): void {
-  Deno.test(title, () => play(story));
+/** Tests a scenario, and that its check with the message `broken` fails after `plant`. */
+function promise(title: string, scenario: Scenario, bug: string, plant: () => void, broken: string): void {
+  Deno.test(title, () => play(scenario));
   testWithSubstitutes(`planted bug: ${bug}; it is caught by: ${title}`, async () => {
     plant();
-    await assertRejects(() => play(story), Error, broken);
+    await assertRejects(() => play(scenario), Error, broken);
   });
 }
 
@@ -92,7 +94,7 @@ function unguarded(...names: string[]): () => void {
 // --- exactly one wins ---------------------------------------------------------------------------------------
 
 /** `$` stands for the number of the round, and `#` for that of the connection. */
-function race(before: string, commands: string, won: Answer, after: readonly [string, Answer]): Story {
+function race(before: string, commands: string, won: Answer, after: readonly [string, Answer]): Scenario {
   return async (clients) => {
     for (let round = 0; round < ROUNDS; round++) {
       const send = (index: number, text: string) =>
@@ -112,7 +114,7 @@ function race(before: string, commands: string, won: Answer, after: readonly [st
 const READ_THEN_WRITE = ["a command reads, and then writes", readThenWrite] as const;
 const ANY_SOURCE = ["the source is deleted even if it has changed", unguarded("del")] as const;
 
-const RACES: Readonly<Record<string, readonly [Story, bug: string, plant: () => void]>> = {
+const RACES: Readonly<Record<string, readonly [Scenario, bug: string, plant: () => void]>> = {
   SADD: [race("PING", "SADD k$ m", 1, ["SCARD k$", 1]), ...READ_THEN_WRITE],
   HSET: [race("PING", "HSET k$ f #", 1, ["HLEN k$", 1]), ...READ_THEN_WRITE],
   ZREM: [race("ZADD k$ 1 m 2 n", "ZREM k$ m", 1, ["ZCARD k$", 1]), ...READ_THEN_WRITE],
@@ -135,8 +137,8 @@ const RACES: Readonly<Record<string, readonly [Story, bug: string, plant: () => 
   ],
 };
 
-for (const [name, [story, bug, plant]] of Object.entries(RACES)) {
-  promise(`of six connections that send ${name}, exactly one wins`, story, bug, plant, "winners among");
+for (const [name, [scenario, bug, plant]] of Object.entries(RACES)) {
+  promise(`of six connections that send ${name}, exactly one wins`, scenario, bug, plant, "winners among");
 }
 
 // --- times to live ------------------------------------------------------------------------------------------

@@ -1,3 +1,8 @@
+/**
+ * Tests that CPU-intensive Redis commands do not starve other clients. A node must interleave long work with small
+ * commands, so that a `PING` waits for at most one atomic step or a few time slices.
+ */
+
 import * as stepModule from "../../../net/redis/datatypes/step.ts";
 import * as bytesModule from "../../../storage/util/bytes.ts";
 import { sleep } from "../../../storage/env/sleep.ts";

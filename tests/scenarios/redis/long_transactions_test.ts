@@ -1,4 +1,8 @@
-/** Transactions that serve as batches: the order of their steps, their streamed replies, and faults in their middle. */
+/**
+ * Tests long `MULTI`/`EXEC` transactions that clients use as batches, and that a node runs as a series of atomic steps.
+ * The steps must keep the required order, and the streamed replies must stay within the memory budget. After a fault in
+ * the middle of a transaction, its reply must tell the client which commands have run.
+ */
 
 import { Kv } from "../../../actors/kv/kv.ts";
 import type { KvOutcome, KvRequest, Requester } from "../../../actors/kv/kv_request.ts";
@@ -68,7 +72,7 @@ class StepTap {
   }
 }
 
-interface Story extends Stage {
+interface TransactionStage extends Stage {
   readonly client: RedisClient;
   readonly tap: StepTap;
   connect(node?: number): Promise<RedisClient>;
@@ -77,9 +81,9 @@ interface Story extends Stage {
 }
 
 /** Defines a test whose clients must stay within the memory budget. */
-function story(
+function scenario(
   title: string,
-  play: (story: Story) => Promise<void>,
+  play: (stage: TransactionStage) => Promise<void>,
   { nodes = 3, requestsBytes = BUDGET_BYTES, ...resp }:
     & { nodes?: number; requestsBytes?: number }
     & Partial<RespOptions> = {},
@@ -144,10 +148,10 @@ async function assertTruthful(replies: readonly Answer[], reader: RedisClient): 
 // --- the order of the steps -----------------------------------------------------------------------------------
 
 for (const nodes of [1, 3, 5]) {
-  story(
+  scenario(
     `steps with the same commands run side by side, except the last 32 (${nodes} nodes)`,
-    async (story) => {
-      const { client, tap } = story;
+    async (stage) => {
+      const { client, tap } = stage;
       for (
         const [count, maxRunning] of [[32, 1], [33, 1], [34, 2], [63, 31], [64, 32], [65, 32], [150, 32]]
       ) {
@@ -163,19 +167,19 @@ for (const nodes of [1, 3, 5]) {
   );
 }
 
-story("with resp.ordered, the steps of a long transaction run one by one", async ({ client, tap }) => {
+scenario("with resp.ordered, the steps of a long transaction run one by one", async ({ client, tap }) => {
   assertEquals(await execute(client, increments(100)), times(100, () => 1));
   assertEquals(tap.maxRunning, 1);
 }, { ordered: true });
 
-story("the last steps of each part wait for all earlier ones, however slow", async ({ client, tap }) => {
+scenario("the last steps of each part wait for all earlier ones, however slow", async ({ client, tap }) => {
   tap.delayMsOf = (key) => key.endsWith("0") ? 300 : 0;
   const part = (name: string) => [...times(100, (n) => `SET ${name}${n} 1`), `SET ${name}-ready 1`];
   await execute(client, [...part("a"), "DBSIZE", ...part("b")]);
   assertEquals([tap.begun.get("a-ready"), tap.begun.get("b-ready"), tap.maxRunning], [[], [], MAX_KEYS]);
 });
 
-story("no delete of a long transaction passes an earlier write", async ({ client, tap }) => {
+scenario("no delete of a long transaction passes an earlier write", async ({ client, tap }) => {
   tap.delayMsOf = (key) => key.startsWith("new") ? 20 : 0;
   for (const width of [1, 2, 40]) {
     tap.begun.clear();
@@ -188,7 +192,7 @@ story("no delete of a long transaction passes an earlier write", async ({ client
   }
 });
 
-story("a shared index is one step, after those of the other keys", async ({ client, tap }) => {
+scenario("a shared index is one step, after those of the other keys", async ({ client, tap }) => {
   const commands = times(100, (n) => [`HSET d${n} f 1`, `SADD index ${n}`]).flat();
   await send(client, commands);
   assertEquals([await client.readLine(), await client.read()], ["*200", 1]);
@@ -211,8 +215,8 @@ const LONG_TRANSACTIONS = {
 };
 
 for (const [name, commands] of Object.entries(LONG_TRANSACTIONS)) {
-  story(`replies arrive while EXEC runs, between those of its neighbours: ${name}`, async (story) => {
-    const { client, tap, world } = story;
+  scenario(`replies arrive while EXEC runs, between those of its neighbours: ${name}`, async (stage) => {
+    const { client, tap, world } = stage;
     const { clock } = world.environment("redis");
     tap.delayMsOf = (key) => key === "before" ? 2_000 : 500;
     await client.write(encoded(["INCRBY before 7", "MULTI", ...commands, "EXEC", "ECHO behind"]));
@@ -225,11 +229,11 @@ for (const [name, commands] of Object.entries(LONG_TRANSACTIONS)) {
       assert(clock.now() - heardAt < 2_000, "the client has heard nothing for too long");
       heardAt = clock.now();
     }
-    assertEquals([await client.read(), story.countWarnings()], ["behind", 0]);
+    assertEquals([await client.read(), stage.countWarnings()], ["behind", 0]);
   });
 }
 
-story(
+scenario(
   "no message comes between the elements of a subscriber's EXEC",
   async ({ client, connect, tap, until }) => {
     await client.pipeline(["HELLO 3", "SUBSCRIBE c"]);
@@ -241,7 +245,7 @@ story(
   },
 );
 
-story("slow transactions that run side by side do not mix their replies", async ({ client, tap }) => {
+scenario("slow transactions that run side by side do not mix their replies", async ({ client, tap }) => {
   tap.delayMsOf = (key) => ({ a: 900, b: 300, c: 1_100 })[key[0]!]!;
   const transaction = (
     name: string,
@@ -252,19 +256,19 @@ story("slow transactions that run side by side do not mix their replies", async 
   assertEquals(tap.maxRunning, 3);
 });
 
-story("an ordinary batch does not wait for the memory of two huge ones", async (story) => {
-  story.tap.delayMsOf = (key) => key.startsWith("huge") ? 500 : 0;
+scenario("an ordinary batch does not wait for the memory of two huge ones", async (stage) => {
+  stage.tap.delayMsOf = (key) => key.startsWith("huge") ? 500 : 0;
   const huge = ["MULTI", ...times(200, (n) => `SET huge${n} ${"x".repeat(20_000)}`), "EXEC"];
-  const ends = times(2, async () => (await story.connect()).pipeline(huge));
-  await story.sleep(500);
-  assertEquals(await execute(story.client, increments(700)), times(700, () => 1));
-  assert(!story.tap.begun.has("huge199"));
+  const ends = times(2, async () => (await stage.connect()).pipeline(huge));
+  await stage.sleep(500);
+  assertEquals(await execute(stage.client, increments(700)), times(700, () => 1));
+  assert(!stage.tap.begun.has("huge199"));
   await Promise.all(ends);
 }, { nodes: 1 });
 
 // --- faults ---------------------------------------------------------------------------------------------------
 
-story(
+scenario(
   "a long EXEC fails as a whole if its first step fails, and no other has run",
   async ({ client, tap }) => {
     tap.failingKey = "first";
@@ -274,7 +278,7 @@ story(
 );
 
 for (const failing of [0, 1, 100, 167, 168, 199]) {
-  story(`after step ${failing} of 200 has failed, no further step begins`, async ({ client, tap }) => {
+  scenario(`after step ${failing} of 200 has failed, no further step begins`, async ({ client, tap }) => {
     tap.failingKey = `k${failing}`;
     const replies = await execute(client, increments(200));
     assertMatch(String(replies[failing]), IN_DOUBT);
@@ -283,7 +287,7 @@ for (const failing of [0, 1, 100, 167, 168, 199]) {
   });
 }
 
-story("a short EXEC streams only after half a second", async ({ client, tap }) => {
+scenario("a short EXEC streams only after half a second", async ({ client, tap }) => {
   for (const [firstMs, isStreamed] of [[400, false], [600, true]] as const) {
     tap.delayMsOf = (key) => key === "first" ? firstMs : 1_000;
     await send(client, ["SET first 1", "SET last 1"]);
@@ -292,7 +296,7 @@ story("a short EXEC streams only after half a second", async ({ client, tap }) =
   }
 });
 
-story(
+scenario(
   "a step with too much work is rejected, and its error says that others have run",
   async ({ client }) => {
     const replies = await execute(client, ["SET a 1", ...times(2_000, (n) => `PFADD h ${n}`)]);
@@ -301,46 +305,49 @@ story(
   },
 );
 
-story("a bug in the middle of a streamed reply closes the connection", async ({ client, tap }) => {
+scenario("a bug in the middle of a streamed reply closes the connection", async ({ client, tap }) => {
   tap.throwingKey = "k99";
   await assertRejects(() => execute(client, increments(100)));
 });
 
-story("a stall in the middle of EXEC stops it, and all elements arrive", async (story) => {
-  const { client, tap, world } = story;
+scenario("a stall in the middle of EXEC stops it, and all elements arrive", async (stage) => {
+  const { client, tap, world } = stage;
   tap.delayMsOf = () => 200;
   await send(client, increments(400), "INCR behind");
-  await story.until(() => tap.begun.size > 100);
+  await stage.until(() => tap.begun.size > 100);
   world.pauseNode("node1");
   const begunCount = tap.begun.size;
-  await story.sleep(10_000);
+  await stage.sleep(10_000);
   world.resumeNode("node1");
   const replies = await client.read() as Answer[];
   assertEquals([replies[0], replies[399], tap.begun.size], [1, NOT_RUN, begunCount]);
   await assertRejects(() => client.read(), Error, "closed");
-  await assertTruthful(replies, await story.connect(1));
+  await assertTruthful(replies, await stage.connect(1));
 });
 
 for (const delayMs of [20, 200, 1_000]) {
-  story(`a shutdown in the middle of EXEC leaves no element out (steps of ${delayMs} ms)`, async (story) => {
-    const { client, tap } = story;
-    tap.delayMsOf = () => delayMs;
-    await send(client, increments(400));
-    await story.until(() => tap.begun.size > 40);
-    const stopped = story.cluster.stop(0);
-    const replies = await client.read() as Answer[];
-    await stopped;
-    assertEquals([replies.length, replies[0]], [400, 1]);
-    await assertTruthful(replies, await story.connect(1));
-  });
+  scenario(
+    `a shutdown in the middle of EXEC leaves no element out (steps of ${delayMs} ms)`,
+    async (stage) => {
+      const { client, tap } = stage;
+      tap.delayMsOf = () => delayMs;
+      await send(client, increments(400));
+      await stage.until(() => tap.begun.size > 40);
+      const stopped = stage.cluster.stop(0);
+      const replies = await client.read() as Answer[];
+      await stopped;
+      assertEquals([replies.length, replies[0]], [400, 1]);
+      await assertTruthful(replies, await stage.connect(1));
+    },
+  );
 }
 
 for (const behind of [[], ["INCR behind"]]) {
   for (const [when, firstMs] of [["in its middle", 300], ["before its first reply", 5_500]] as const) {
-    story(
+    scenario(
       `EXEC stops if its client leaves ${when}, with ${behind.length} commands behind it`,
-      async (story) => {
-        const { client, tap, sleep } = story;
+      async (stage) => {
+        const { client, tap, sleep } = stage;
         tap.delayMsOf = (key) => key === "first" ? firstMs : 300;
         await send(client, ["SET first 1", ...increments(2_000)], ...behind);
         await sleep(1_000);
@@ -348,7 +355,7 @@ for (const behind of [[], ["INCR behind"]]) {
         await sleep(6_000);
         const begunCount = tap.begun.size;
         await sleep(20_000);
-        assertEquals([tap.begun.size, story.countWarnings()], [begunCount, 1]);
+        assertEquals([tap.begun.size, stage.countWarnings()], [begunCount, 1]);
         assert(begunCount < 2_000);
       },
     );
@@ -357,15 +364,15 @@ for (const behind of [[], ["INCR behind"]]) {
 
 // With the small budget, EXEC waits for memory. With the large one, it stops at the limit of unread replies.
 for (const [sizeBytes, budgets] of [[3_000, 1], [20_000, 12], [200_000, 1]] as const) {
-  story(`EXEC waits while its client leaves replies of ${sizeBytes} bytes unread`, async (story) => {
-    const { client, tap } = story;
+  scenario(`EXEC waits while its client leaves replies of ${sizeBytes} bytes unread`, async (stage) => {
+    const { client, tap } = stage;
     const value = "x".repeat(sizeBytes);
     const keys = times(Math.ceil(1.2 * BUDGET_BYTES / sizeBytes), (n) => `k${n}`);
     await client.pipeline(keys.map((key) => `SET ${key} ${value}`));
     await send(client, [...keys.map((key) => `GET ${key}`), "INCR last"]);
-    await story.sleep(20_000);
+    await stage.sleep(20_000);
     assert(!tap.begun.has("last"));
-    assertEquals(await (await story.connect()).ask("INCR other"), 1);
+    assertEquals(await (await stage.connect()).ask("INCR other"), 1);
     const replies = await client.read() as Answer[];
     assertEquals(replies.filter((reply) => reply !== value).slice(0, 2), [1]);
   }, { nodes: 1, requestsBytes: budgets * BUDGET_BYTES });
@@ -381,31 +388,31 @@ const ABANDONED_WORK = {
 
 for (const [name, commands] of Object.entries(ABANDONED_WORK)) {
   for (const cluster of [false, true]) {
-    story(
+    scenario(
       `a client that leaves ${name} three times causes one warning (Cluster mode: ${cluster})`,
-      async (story) => {
-        await story.client.pipeline(increments(400));
-        story.tap.delayMsOf = () => 1_000;
+      async (stage) => {
+        await stage.client.pipeline(increments(400));
+        stage.tap.delayMsOf = () => 1_000;
         for (let attempt = 0; attempt < 3; attempt++) {
-          const client = await story.connect();
+          const client = await stage.connect();
           await client.write(encoded(commands));
-          await story.sleep(1_500);
+          await stage.sleep(1_500);
           client.close();
         }
-        await story.sleep(15_000);
-        assertEquals(story.countWarnings(), 1);
+        await stage.sleep(15_000);
+        assertEquals(stage.countWarnings(), 1);
       },
       { nodes: 1, cluster },
     );
   }
 }
 
-story(
+scenario(
   "a client that sends its work and leaves at once causes no warning if all of it runs",
-  async (story) => {
-    await send(story.client, increments(100));
-    story.client.close();
-    await story.sleep(10_000);
-    assertEquals([story.tap.begun.size, story.countWarnings()], [100, 0]);
+  async (stage) => {
+    await send(stage.client, increments(100));
+    stage.client.close();
+    await stage.sleep(10_000);
+    assertEquals([stage.tap.begun.size, stage.countWarnings()], [100, 0]);
   },
 );

@@ -1,3 +1,8 @@
+/**
+ * Tests Redis Pub/Sub across nodes. A message must reach the subscribers of all nodes at most once and in order,
+ * subject to each user's permissions. Neither a failed node nor a subscriber that stops reading may block the others.
+ */
+
 import type { Role, User } from "../../../actors/admin_rules/users.ts";
 import type { PublishedBatch } from "../../../actors/messages/redis_port_protocol.ts";
 import { sleep } from "../../../storage/env/sleep.ts";

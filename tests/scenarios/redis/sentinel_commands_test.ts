@@ -1,3 +1,8 @@
+/**
+ * Tests the nodes' emulation of Redis Sentinel. All nodes must direct a client to the same healthy master, and must
+ * publish `+switch-master` when that master fails, but not because of a brief pause or the failure of another node.
+ */
+
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

@@ -1,3 +1,8 @@
+/**
+ * Tests the Redis ports of a zone that a network partition has isolated. They must give Cluster clients no slot map and
+ * Sentinel clients no master, so that the clients turn to the other zones.
+ */
+
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

@@ -1,5 +1,7 @@
 /**
- * Anti-entropy makes replicas equal even if nobody reads them, and reports correctly how long ago they were equal.
+ * Tests anti-entropy, the background comparison of hash trees. Replicas must converge even if nobody reads them, and
+ * deleted values must not reappear (items 61 and 62 of `tests/FAULTS.md`). The reported time since the last successful
+ * comparison must be accurate.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,8 @@
-/** A node fetches data from the other owners, while its store crashes, its disk is slow, or compaction is busy. */
+/**
+ * Tests backfill, in which a node copies the data that it lacks from the other owners. The backfill must complete
+ * although the node's store crashes, its disk is slow or compaction is busy, and the store must not serve reads from an
+ * incomplete copy.
+ */
 
 import { assert, assertEquals, fail } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

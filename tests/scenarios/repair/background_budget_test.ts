@@ -1,6 +1,7 @@
 /**
- * All background work of a node shares one budget (Dynamo, section 6.5). When an operator pauses it, every kind of
- * background work must stop, and continue afterwards. No work may exceed a limit that an operator has set.
+ * Tests the budget that all background work of a node shares (Dynamo, section 6.5). Hinted handoff, anti-entropy,
+ * partition moves and compaction must stop when an operator pauses background work, and continue afterwards. No work
+ * may exceed a rate limit that an operator has set.
  */
 
 import { Budget } from "../../../actors/runtime/budget.ts";

@@ -1,4 +1,8 @@
-/** Background jobs with all keys in one tag: between distant zones, and with an item that always fails. */
+/**
+ * Tests that hinted handoff, anti-entropy and backfill keep making progress when all keys share one hash tag, and
+ * therefore one partition. Neither long round trips between zones, nor interruptions, nor an item that always fails may
+ * stall a job.
+ */
 
 import { Sender } from "../../../actors/replica_store/sender.ts";
 import { Trees } from "../../../actors/replica_store/trees.ts";

@@ -1,4 +1,7 @@
-/** The cost of catching up after an outage follows the missed writes, and not the size of the store. */
+/**
+ * Measures how much the nodes read from disk while a member catches up after an outage. The cost must be proportional
+ * to the writes that the member has missed, and not to the size of the store.
+ */
 
 import { isCut } from "../../../actors/dynamo/merkle/hash_tree.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

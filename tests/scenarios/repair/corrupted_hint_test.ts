@@ -1,4 +1,7 @@
-/** A hint on disk has a correct checksum, but its content is not valid. */
+/**
+ * Tests a hint on disk that has a correct checksum but invalid content. The node must drop and count that hint, and
+ * still deliver the others.
+ */
 
 import { decodeHint, encodeHint, type HintRecord } from "../../../actors/replica_store/hint_record.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

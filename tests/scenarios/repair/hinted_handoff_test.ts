@@ -1,6 +1,7 @@
 /**
- * Hinted handoff in whole clusters (Dynamo, section 4.6; FAULTS 58 and 59). Planted bugs show that the tests notice
- * broken promises.
+ * Tests hinted handoff (Dynamo, section 4.6; items 58 and 59 of `tests/FAULTS.md`). A write that fallback nodes have
+ * acknowledged for unreachable owners must reach those owners later, despite power cuts, full hint stores and
+ * duplicated hints. Planted bugs show that the tests detect a lost write.
  */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -68,8 +69,8 @@ async function found(client: Client, key: string): Promise<number> {
 }
 
 /** Assert that a scenario with a planted bug fails with an assertion error. */
-async function assertCaught(story: Promise<void>): Promise<void> {
-  const error = await story.then(() => fail("the planted bug was not noticed"), (error: unknown) => error);
+async function assertCaught(scenario: Promise<void>): Promise<void> {
+  const error = await scenario.then(() => fail("the planted bug was not noticed"), (error: unknown) => error);
   assertInstanceOf(error, Error);
   assertMatch(error.name + String(error.cause), /AssertionError/);
 }

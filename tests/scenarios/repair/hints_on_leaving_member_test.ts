@@ -1,6 +1,6 @@
 /**
- * A member leaves the cluster while it keeps hints for another member. A hint may be the only copy of a write, so the
- * member must hand over its hints before it goes.
+ * Tests a member that leaves the cluster while it holds hints for another member. A hint may be the only copy of a
+ * write, so the leaving member must hand over its hints before it exits.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";

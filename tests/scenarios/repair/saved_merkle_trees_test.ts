@@ -1,4 +1,8 @@
-/** With `lsm`, a start reads the saved hash trees, and not the data. Expiry and collection read only their own keys. */
+/**
+ * Tests that a node with the `lsm` engine does not scan its data. At startup it must load its saved hash (Merkle) trees
+ * instead of rebuilding them, even after a power cut. Expiry and tombstone collection must read only the keys that they
+ * remove.
+ */
 
 import { encodeObject } from "../../../actors/dynamo/object/codec.ts";
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

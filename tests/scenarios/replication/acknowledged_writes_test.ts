@@ -1,4 +1,7 @@
-/** What was acknowledged stays: neither a failed write, nor a read, nor a wrong clock undoes it. */
+/**
+ * Tests that an acknowledged write is never undone by an earlier write that failed, by a read that rewrites the key, or
+ * by a wrong clock. Also tests that concurrent `set`s leave no hidden value that could reappear later.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LeaderWrite } from "../../../actors/coordinator/atomic/leader_operations.ts";
@@ -13,11 +16,11 @@ import {
   deleteBesideReads,
   keysOf,
   restartInTurn,
+  SCENARIOS,
   type Site,
-  STORIES,
 } from "../helpers/acknowledged_writes.ts";
 
-function story(title: string, play: (site: Site, stage: Stage) => Promise<void>): void {
+function scenario(title: string, play: (site: Site, stage: Stage) => Promise<void>): void {
   Deno.test(title, () =>
     onStage({ nodes: 3, node: { resp: { port: REDIS_PORT } } }, async (stage) => {
       const { cluster, world } = stage;
@@ -76,10 +79,10 @@ function tapLeaderWrites() {
   return tap;
 }
 
-for (const [title, play] of Object.entries(STORIES)) story(title, play);
+for (const [title, play] of Object.entries(SCENARIOS)) scenario(title, play);
 
 for (const verb of ["set", "delete"] as const) {
-  story(
+  scenario(
     `a native ${verb} that has failed removes no later increment, and loses to a later SET`,
     async (site, stage) => {
       const keys = keysOf(16);
@@ -110,7 +113,7 @@ for (const verb of ["set", "delete"] as const) {
   );
 }
 
-story("a DEL that finds no key ends a SET that has failed before it", async (site, stage) => {
+scenario("a DEL that finds no key ends a SET that has failed before it", async (site, stage) => {
   const redis = await site.redis(1);
   const [keys, doomed] = [await keysOfFirstNode(await site.client(1)), await site.redis(0)];
   await redis.pipeline(keysOf(200).map((key) => `INCR other-${key}`));
@@ -122,7 +125,7 @@ story("a DEL that finds no key ends a SET that has failed before it", async (sit
   assertEquals((await client.getMany(keys, { r: 3 })).flatMap((found) => found.texts()), []);
 });
 
-story(
+scenario(
   "a value that was read as expired does not return with a leader whose EXPIRE was in doubt",
   async (site, stage) => {
     const redis = await site.redis(1);
@@ -139,7 +142,7 @@ story(
   },
 );
 
-story(
+scenario(
   "an increment whose node dies does not reach its leader after the client's later overwrite",
   async (site, stage) => {
     const [doomed, redis] = [await site.client(1), await site.redis(2)];
@@ -155,7 +158,7 @@ story(
   },
 );
 
-story(
+scenario(
   "a delete at a node whose clock is ahead beats no later counter that has not seen it",
   async (site, stage) => {
     const { cluster, world, sleep } = stage;
@@ -175,7 +178,7 @@ story(
   },
 );
 
-story("after a rolling restart, the first GET of a key writes nothing", async (site) => {
+scenario("after a rolling restart, the first GET of a key writes nothing", async (site) => {
   const keys = keysOf(300);
   await (await site.redis(0)).pipeline(keys.map((key) => `INCR ${key}`));
   await restartInTurn(site);
@@ -184,7 +187,7 @@ story("after a rolling restart, the first GET of a key writes nothing", async (s
   assertEquals(writes.count, 0);
 });
 
-story("a GET that must write a value again does not undo a concurrent update", async (site, stage) => {
+scenario("a GET that must write a value again does not undo a concurrent update", async (site, stage) => {
   const [keys, client] = [keysOf(100), await site.client(1)];
   stage.cluster.kill(0);
   for (const key of keys) await client.compareAndSet(key, "old");
@@ -195,7 +198,7 @@ story("a GET that must write a value again does not undo a concurrent update", a
   assert(writes.count > 0, "no read has written");
 });
 
-story(
+scenario(
   "values that two clients have set at once need no merge, and the next write clears the loser",
   async (site) => {
     const [ann, bob] = [await site.client(0), await site.client(1)];
@@ -220,7 +223,7 @@ story(
   },
 );
 
-story("a set that races with increments needs no merge, and a put does", async (site, { sleep }) => {
+scenario("a set that races with increments needs no merge, and a put does", async (site, { sleep }) => {
   const [ann, bob] = [await site.client(0), await site.client(1)];
   for (const [n, key] of keysOf(30).entries()) {
     await Promise.all([ann, bob].map(async (client, at) => {
@@ -235,7 +238,7 @@ story("a set that races with increments needs no merge, and a put does", async (
   }
 });
 
-story("a set that has failed is not the value again after a later delete", async (site, stage) => {
+scenario("a set that has failed is not the value again after a later delete", async (site, stage) => {
   const [cutOff, client] = [await site.client(0), await site.client(1)];
   assert(!await leaveInDoubt(stage, () => succeeds(cutOff.set("k", "old"))));
   await client.delete("k");
@@ -246,7 +249,7 @@ story("a set that has failed is not the value again after a later delete", async
   assertEquals([found.json(), found.text(), found.texts()], [undefined, undefined, []]);
 });
 
-story(
+scenario(
   "a set or an increment that has lost to a set is not the value again when that one expires",
   async (site, { sleep }) => {
     const [ann, bob, redis] = [await site.client(0), await site.client(1), await site.redis(2)];

@@ -1,3 +1,9 @@
+/**
+ * Tests puts whose coordinator fails or hangs (items 31 and 70 of `tests/FAULTS.md`). Another node must take over
+ * quickly, and a retry must not store the value twice. If the retry fails as well, the client must learn that the
+ * outcome is unknown.
+ */
+
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
@@ -156,3 +162,19 @@ Deno.test("FAULTS 70: if the coordinator of a put hangs, another one takes over,
     assert(slowestMs > 100, "no coordinator hung");
     assert(slowestMs < 300, `a put took ${slowestMs} ms`);
   }));
+
+Deno.test("with R = N, a put succeeds although a node dies while it makes the write (seed 1800500308)", async () => {
+  const node = { quorum: { r: 3, w: 1, sloppy: false } };
+  let failovers = 0;
+  for (const afterMs of [0.4, 0.5, 0.6, 0.7, 0.8]) {
+    await onStage({ nodes: 5, node }, async ({ cluster, sleep }) => {
+      const client = await cluster.connect({ to: [0] });
+      const writing = others(200).map((key) => client.put(`key ${key}`, "v"));
+      await sleep(afterMs);
+      cluster.kill(4);
+      await Promise.all(writing);
+      failovers += (await client.admin("status", {})).coordinator.failovers;
+    });
+  }
+  assert(failovers > 0, "no write was under way at the node that died");
+});

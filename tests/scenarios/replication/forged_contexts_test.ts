@@ -1,4 +1,7 @@
-/** A forged context may fail its own call, but neither the changes in its batch nor later writes. */
+/**
+ * Tests writes with a forged context, which is the version vector that a client sends back with a write. Such a write
+ * may fail, but it must not make the other changes in its batch fail, and its key must stay writeable.
+ */
 
 import { decodeSeen, encodeContext } from "../../../actors/dynamo/object/context.ts";
 import type { Dot, VersionVector } from "../../../actors/dynamo/object/version_vector.ts";

@@ -1,3 +1,8 @@
+/**
+ * Tests a key whose siblings (concurrent values) together exceed the size limit of a message. Clients must still be
+ * able to read, replace and delete them.
+ */
+
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { nodeName, onStage, others, type Stage } from "../helpers/stage.ts";

@@ -1,4 +1,7 @@
-/** Among `set`s and `delete`s the latest wins, and the others are gone (`actors/dynamo/object/winner.ts`). */
+/**
+ * Tests last-write-wins among `set`s and `delete`s (`actors/dynamo/object/winner.ts`). Readers must see only the latest
+ * write, and the values that it has superseded must be freed and never reappear.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";

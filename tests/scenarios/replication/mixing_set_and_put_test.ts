@@ -1,6 +1,8 @@
 /**
- * Why the five sentences count `set` and `delete` as one kind of call, and `put`, `update` and a `delete` with a
- * context as another. `tests/examples/orders_test.ts` has the checkout that avoids both surprises.
+ * Shows why the five guarantees (`cli/docs/concepts/consistency.md`) treat `set` and `delete` as one kind of call, and
+ * `put`, `update` and a `delete` with a context as another. The tests marked "promised" check a guarantee, and those
+ * marked "not promised" demonstrate anomalies that the guarantees allow, such as a deleted cart that reappears.
+ * `tests/examples/orders_test.ts` has a checkout that avoids both anomalies of the cart.
  */
 
 import type { Client } from "../../../net/client/client.ts";

@@ -1,4 +1,8 @@
-/** The nodes of one host count once, in a sloppy write and in the cluster's time. */
+/**
+ * Tests clusters that run several nodes on one machine. These nodes must count only once, both towards a sloppy quorum
+ * and when the members agree on the time, so that one lost machine loses no write and one fast clock expires no value
+ * early.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../helpers/stage.ts";

@@ -1,5 +1,7 @@
 /**
- * Quorums in a whole cluster: two bugs of RLDB (the project that denamo began with), read repair, small clusters.
+ * Tests quorum reads and writes: a read must return the newest value and repair stale replicas, and a write must
+ * succeed without the key's first owner. Also covers clusters with fewer members than replicas. Two bugs of RLDB,
+ * denamo's predecessor, are planted to show that the tests detect them.
  */
 
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";

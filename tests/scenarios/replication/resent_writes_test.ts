@@ -1,4 +1,8 @@
-/** Writes that are re-sent, or made while most owners are away, succeed and are not lost. */
+/**
+ * Tests that plain writes succeed and are not lost when they are re-sent (item 77 of `tests/FAULTS.md`), when most
+ * owners of their key are down, or when large values fill the queues to the replicas. Also checks that a key's metadata
+ * stays small after many overwrites (item 75).
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,8 @@
-/** `update` needs no read quorum (Dynamo, section 4.4), and every result says when it had none. */
+/**
+ * Tests `update` while too few owners of a key are reachable for a read quorum. As in Dynamo's shopping cart (section
+ * 4.4 of the paper), additions must succeed and no item may be lost, and every result that lacked a quorum must be
+ * marked as sloppy.
+ */
 
 import type { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";

@@ -1,4 +1,8 @@
-/** Faults 23 to 30, 32 and 35 of `tests/FAULTS.md`, as clients of a whole cluster see them. */
+/**
+ * Tests version vectors and contexts as the clients of a cluster see them (items 23 to 30, 32 and 35 of
+ * `tests/FAULTS.md`). Invalid contexts must be refused, concurrent writes must become siblings, and deleted or stale
+ * values must not reappear.
+ */
 
 import { decodeSeen, encodeContext } from "../../../actors/dynamo/object/context.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";

@@ -1,4 +1,8 @@
-/** A limit that the manual states: a dead node cannot wait for the lease of a write (seed 595692927). */
+/**
+ * Tests a Redis write whose node dies after forwarding it to the leader. The write must never run after its lease (the
+ * time for which it stays valid) has expired. Until then it may still overwrite a later write, because a dead node
+ * cannot wait for the lease to end; the manual states this limitation, and seed 595692927 found it.
+ */
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Members that are neither well nor dead: slow, far away, or stopping. */
+/**
+ * Tests calls at healthy nodes while another member is slow, far away or restarting gracefully. A slow or distant
+ * member must add little to their latency, and a graceful restart must not fail any atomic call.
+ */
 
 import { LeadershipTransfer } from "../../../actors/coordinator/atomic/leadership_transfer.ts";
 import { until } from "../../../actors/coordinator/common/operation.ts";

@@ -1,4 +1,7 @@
-/** Who leads while a member is slow, and afterwards. Competing leaders would show as failed increments. */
+/**
+ * Tests which owner leads a partition while a member is slow. A slow leader must be replaced, and must lead again once
+ * it has recovered. All nodes must agree on the leader; competing leaders would show up as failed increments.
+ */
 
 import { Leader } from "../../../actors/coordinator/atomic/leader.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";

@@ -1,4 +1,7 @@
-/** Operators see a slow member and a disk that hangs. Listings wait neither for a hung member nor for a far one. */
+/**
+ * Tests that health reports name a slow member or a hung disk within 10 s, but not a member that is merely far away.
+ * Also tests that key listings are not held up by a hung, slow or distant replica.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { LogLine } from "../../../storage/env/simulated/simulation.ts";

@@ -1,4 +1,9 @@
-/** `SLOW_CASES=200` plays more fresh cases, and `SLOW_SEED` sets the first seed. */
+/**
+ * Runs clusters with one slow member, in fixed cases and in cases drawn from random seeds. The slow member must not
+ * harm requests that do not need it, and `status` must name it.
+ *
+ * `SLOW_CASES=200` runs more random cases, and `SLOW_SEED` sets the first seed.
+ */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SelfCheck } from "../../../actors/coordinator/atomic/self_check.ts";

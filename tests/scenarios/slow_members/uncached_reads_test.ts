@@ -1,4 +1,7 @@
-/** Nodes whose data is not in memory, on disks that take 5 ms for every read. */
+/**
+ * Tests nodes whose data is not cached in memory, on disks that take 5 ms for every read. Disk reads must run
+ * concurrently in the background, so that they do not block the node or delay requests for cached keys.
+ */
 
 import type { EngineOpener } from "../../../actors/node/stores.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";

@@ -1,11 +1,12 @@
 /**
- * An example of how to test an application that uses denamo. The application keeps shopping carts. The test runs it
- * in a simulated cluster with faults that depend on a seed. It imports only `mod.ts`, as your test would.
+ * An example of how to test an application that uses denamo. The application keeps shopping carts, and the test runs it
+ * in a simulated cluster whose faults depend on a seed: no added item may be lost, and no removed item may reappear.
+ * The test imports only `mod.ts`, as yours would.
  *
- * The cart in the Dynamo paper (section 4.4) merges siblings by union. So a removed item comes back if a sibling
- * still has it. The cart here also remembers the removed lines: it is a two-phase set (Shapiro, Preguiça, Baquero
- * and Zawirski, "Conflict-free Replicated Data Types", 2011). In such a set a removed name can never be added
- * again, so every line that is put into a cart has a new name.
+ * The cart in the Dynamo paper (section 4.4) merges siblings by union, so a removed item reappears if a sibling still
+ * has it. The cart here also remembers the removed lines: it is a two-phase set (Shapiro, Preguiça, Baquero and
+ * Zawirski, "Conflict-free Replicated Data Types", 2011). In such a set a removed name can never be added again, so
+ * every line that is put into a cart has a new name.
  */
 
 import { assert, assertEquals } from "@std/assert";

@@ -1,4 +1,7 @@
-/** `Cluster`, with which applications are tested: the options that it refuses, its errors, and its simulated time. */
+/**
+ * Tests `Cluster`, the class with which users test their applications. It must refuse invalid options, inject faults on
+ * schedule in simulated time, and report errors with the seed that reproduces them.
+ */
 
 import { AssertionError } from "@std/assert";
 import {

@@ -1,4 +1,7 @@
-/** A simulated run that waits for the real world stays repeatable, or fails and says why. */
+/**
+ * Tests simulated runs whose task waits for real I/O or real timers, which would break determinism. A wait inside
+ * `outside()` must leave the run repeatable, and any other wait must fail the run with an error that explains why.
+ */
 
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";

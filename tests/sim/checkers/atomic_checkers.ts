@@ -1,4 +1,7 @@
-/** Checkers of keys that only atomic calls write, for the parts of sentence 2 that need no search for an order. */
+/**
+ * Checkers for keys that only atomic calls write. They verify the parts of guarantee 2 (atomic calls are linearizable)
+ * that do not require searching for an order of the calls.
+ */
 
 import { atomicCallsByKey, isQuiet, isRead } from "./atomic_effects.ts";
 import type { Ending, Evidence, Violation } from "./evidence.ts";
@@ -6,8 +9,9 @@ import { brief, type ClientOperation, describe } from "./history.ts";
 import { WRONG_TYPE } from "./redis_model.ts";
 
 /**
- * A read changes nothing that a client can see. So a compare-and-set or a WATCH is refused only if the key may have
- * been written or may have expired since its caller saw it. `siblingsAreConcurrent` checks the same for plain writes.
+ * Checks that a compare-and-set or a WATCH transaction is refused only if the key may have been written, or may have
+ * expired, since the caller read it. In particular, a read by another client must never cause a refusal.
+ * `siblingsAreConcurrent` checks likewise that reads do not affect plain writes.
  */
 export function refusalsHaveCauses(
   { operations, clockErrorMs = 0 }: Pick<Evidence, "operations" | "clockErrorMs">,
@@ -35,8 +39,10 @@ export function refusalsHaveCauses(
 }
 
 /**
- * After healing, a plain read of all replicas shows exactly the one value that a Redis client gets, or none. For a
- * collection it shows one value. Before that, `atomicCallsAreLinearizable` lets no linearizable read show two values.
+ * Checks that the native port and the Redis port agree after all faults have healed. A plain `get` from all replicas
+ * must return exactly the value that Redis `GET` returns, or nothing if the key is absent. For a collection, it must
+ * return a single value. During the history, `atomicCallsAreLinearizable` rejects any linearizable read that returns
+ * two values.
  */
 export function portsAgree({ ending }: { readonly ending: Pick<Ending, "ports"> }): Violation[] {
   return (ending.ports ?? [])

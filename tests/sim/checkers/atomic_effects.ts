@@ -1,14 +1,14 @@
-/** Tells from the verb and the reply of an atomic call what it has done to its key. */
+/** Infers from the command and the reply of an atomic call whether the call modified its key. */
 
 import { type ClientOperation, WRITTEN } from "./history.ts";
 import { hasWrittenNothing, isStepVerb, onlyRead, STEPS } from "./redis_model.ts";
 
-/** The calls of each key that gets only atomic calls. */
+/** Groups the calls on linearizable keys (those that get only atomic calls) by key. */
 export function atomicCallsByKey(operations: readonly ClientOperation[]): ClientOperation[][] {
   return [...Map.groupBy(operations.filter(({ kind }) => kind === "atomic"), ({ key }) => key).values()];
 }
 
-/** Whether a call only reads, whatever it finds. */
+/** Whether the call is read-only, regardless of the key's state. */
 export function isRead({ verb }: ClientOperation): boolean {
   return isStepVerb(verb) ? onlyRead(STEPS[verb]) : verb === "GET" || verb === "get";
 }
@@ -24,7 +24,10 @@ export function isQuiet(call: ClientOperation): boolean {
   return isRead(call) || reply === "0";
 }
 
-/** Whether a call is an acknowledged write. It counts even if it was refused, or has found nothing to do. */
+/**
+ * Whether the call is a write command that got a successful reply. It counts even if it changed nothing, for example
+ * because its condition did not hold.
+ */
 export function isAcknowledgedWrite(call: ClientOperation): boolean {
   return call.outcome === "ok" && !isRead(call);
 }

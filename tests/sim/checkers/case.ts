@@ -1,4 +1,4 @@
-/** Prepares the evidence once for all checkers. */
+/** Derives the data that several checkers need from a history's evidence, so that it is computed only once. */
 
 import type { ClientOperation } from "./history.ts";
 import { amountsIn, originsOf, typeOf } from "../plans/key_types.ts";
@@ -6,22 +6,25 @@ import type { Evidence } from "./evidence.ts";
 import { KeyHistory } from "./key_history.ts";
 import { withListingsAsReads } from "./listings.ts";
 
-/** Evidence, with values that several checkers need. */
+/** The evidence of one history, plus derived values that several checkers need. */
 export interface Case extends Evidence {
-  /** The number of members in the end; 0 if no node was asked. */
+  /** The final number of members, or 0 if the evidence contains no report from any node. */
   readonly members: number;
-  /** The number of replicas of a key in the end: N, or the number of members if that is lower. */
+  /** The final number of replicas per key: N, or the number of members if that is lower. */
   readonly replicas: number;
-  /** The operations, by key. */
+  /** The operations of the history, grouped by key. */
   readonly keys: ReadonlyMap<string, KeyHistory>;
 }
 
-/** Prepare evidence. `strict`: see `Guarantees` in `key_history.ts`. */
+/**
+ * Prepares the evidence for the checkers. With `strict`, they do not tolerate retried writes that took effect twice.
+ */
 export function caseOf(evidence: Evidence, strict = false): Case {
   const { n, operations, ending: { nodes } } = evidence;
   const members = Math.max(0, ...nodes.map(({ state }) => state.members.length));
   const replicas = members === 0 ? n : Math.min(n, members);
-  // Before members left, a key may have had more replicas than now. R and W must overlap among all of them.
+  // A key may have had more replicas before members left. Use the largest number, because read and write quorums are
+  // only certain to overlap if R + W exceeds it.
   const max = members === 0 ? n : Math.min(n, Math.max(members, evidence.maxMembers ?? 0));
   const keys = new Map<string, KeyHistory>();
   for (const [key, some] of byKey(operations)) {
@@ -31,8 +34,9 @@ export function caseOf(evidence: Evidence, strict = false): Case {
 }
 
 /**
- * The operations of each key. A read of a counter shows the writes that the number consists of. A read of a shared
- * key shows the writes that appends have joined. A listing becomes one read of each key in its range.
+ * Groups the operations by key, and converts each read's result into the values of the individual writes behind it. A
+ * counter's total is split into the amounts that were set or added, and the string of a `shared` key into its appended
+ * parts. A `list` call becomes one read of each key in its range.
  */
 function byKey(operations: readonly ClientOperation[]): Map<string, ClientOperation[]> {
   const keys = Map.groupBy(withListingsAsReads(operations), ({ key }) => key);

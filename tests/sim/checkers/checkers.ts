@@ -1,10 +1,10 @@
 /**
- * Checkers test what must hold in every history, whatever went wrong in it: the five sentences of the consistency model
- * ({@link SENTENCES}), and the soundness of the cluster ({@link SOUNDNESS}). They judge what clients were told, and the
- * state at the end. They import no code of the product.
+ * Checkers verify what must hold in every history (one simulated run of a cluster), whatever faults occurred in it: the
+ * five guarantees of the consistency model ({@link SENTENCES}), and the health of the cluster ({@link SOUNDNESS}). They
+ * examine the responses that clients received, and the final state of the cluster. They import no production code.
  *
- * No checker may raise a false alarm. It reports a violation only if no correct cluster could have given the
- * clients these answers. `key_history.ts` computes what follows from a history. Each checker names its assumptions.
+ * No checker may raise a false alarm: it reports a violation only if no correct cluster could have given the clients
+ * these responses. `key_history.ts` computes what each read may and must return. Each checker states its assumptions.
  */
 
 import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";
@@ -41,24 +41,30 @@ import { listingsKeepToTheirQueries } from "./listings.ts";
 
 export type { Ending, Evidence, NodeView, ReplicaState, TreeState, Violation } from "./evidence.ts";
 
-/** Returns the violations; an empty list if everything is correct. */
+/** A checker returns the violations that it finds in a history, or an empty list if there are none. */
 type Checker = (evidence: Case) => Violation[];
 
-/** The checkers of each sentence. */
+/** The checkers for each of the five guarantees in `cli/docs/concepts/consistency.md`, by guarantee number. */
 const SENTENCES: readonly (readonly [Sentence, readonly Checker[]])[] = [
-  // An acknowledged write is on two disks. `durability.ts` also looks at the disks.
+  // An acknowledged write is on two disks. In addition, `durability.ts` inspects the simulated disks directly.
   [1, [acknowledgedWritesAreKept]],
   // Atomic calls and Redis commands are linearizable.
   [2, [atomicCallsAreLinearizable, refusalsHaveCauses, portsAgree]],
-  // Other writes need any two machines. The latest `set` or `delete` wins, and concurrent `put`s and `update`s stay.
+  // Plain (non-atomic) writes need any two machines. Among `set`s and `delete`s the last write wins, and concurrent
+  // `put`s and `update`s are all kept.
   [3, [siblingsAreConcurrent, latestOverwriteWins, quorumsAreFound]],
-  // A read sees every acknowledged write unless one of the two is sloppy. Expiry is as exact as the clocks.
+  // A read sees every acknowledged write, unless the read or the write used a sloppy quorum. Expiry is as accurate as
+  // the clocks.
   [4, [readsSeeAcknowledgedWrites, expiredValuesGo]],
-  // A write in doubt never undoes one that began after its error. For atomic calls, the search of sentence 2 checks it.
+  // A write that failed with an unknown outcome never undoes a write that began after that failure. For atomic calls,
+  // `atomicCallsAreLinearizable` checks this guarantee.
   [5, [failedWritesUndoNothing]],
 ];
 
-/** No answer is damaged or overdue. After healing all nodes agree and serve, and nothing has grown without limit. */
+/**
+ * The checkers of the cluster's general health. No response may be corrupted or overdue. After all faults have healed,
+ * the nodes must agree and serve requests, and nothing may have grown without limit.
+ */
 const SOUNDNESS: readonly Checker[] = [
   valuesAreReal,
   badContextsAreRefused,
@@ -77,7 +83,7 @@ const SOUNDNESS: readonly Checker[] = [
   tombstonesGo,
 ];
 
-/** Run all checkers. */
+/** Runs all checkers on one history, and returns the violations that they find. */
 export function check(evidence: Evidence): Violation[] {
   const prepared = caseOf(evidence);
   const run = (checkers: readonly Checker[]) => checkers.flatMap((checker) => checker(prepared));
@@ -88,12 +94,12 @@ export function check(evidence: Evidence): Violation[] {
 }
 
 /**
- * Count the values that reads showed although they had been replaced, and that the checkers excuse. Such a value
- * was replaced before its own write had ended, and then a re-sent attempt created it again. denamo allows this
- * (`actors/dynamo/quorum/attempts.ts`), but only after a fault.
+ * Counts how often a read returned an overwritten value that the checkers tolerate because of a retry. Such a value was
+ * overwritten while its own write was still in flight, and a retry of that write then created it again. denamo allows
+ * this (`actors/dynamo/quorum/attempts.ts`), but only after a fault.
  */
 export function lateRetries(evidence: Evidence): number {
-  // Count the cases without describing them: a key with many siblings may have very many.
+  // Count the violations without building their descriptions, because a key with many siblings may have very many.
   const countViolations = (strict: boolean) =>
     returned(caseOf(evidence, strict)).reduce((count: number) => count + 1, 0);
   return countViolations(true) - countViolations(false);

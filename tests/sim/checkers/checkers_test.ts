@@ -1,13 +1,13 @@
 /**
- * Tests of the checkers with short histories that are written by hand. Some histories contain an error, and the
- * checkers must report exactly this error. Others look similar, but a correct cluster could have
- * produced them, so the checkers must report nothing. Siblings and deletes are tested in
- * `checkers/siblings_test.ts`, and the final state of a cluster in `checkers/ending_checkers_test.ts`.
+ * Tests the checkers with short hand-written scenarios. Some scenarios contain a violation, and the checkers must
+ * report exactly that violation. Others look similar, but a correct cluster could have produced them, so the checkers
+ * must report nothing. Siblings and deletes are tested in `checkers/siblings_test.ts`, and the final state of a cluster
+ * in `checkers/ending_checkers_test.ts`.
  */
 
 import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
-import { Story, verdict } from "./testing/scenario.ts";
+import { CheckerScenario, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const BACK = "a deleted value is back";
@@ -30,11 +30,11 @@ Deno.test("the checkers report a read that misses an acknowledged write, during 
 });
 
 Deno.test("the checkers report two violations if two reads miss the same acknowledged write", () => {
-  const story = new Story();
-  story.put("a");
-  story.put("b", { after: story.get([]) });
-  story.final(["b"]);
-  assertEquals(check(story.evidence()).map(({ checker }) => checker), [LOST, LOST]);
+  const scenario = new CheckerScenario();
+  scenario.put("a");
+  scenario.put("b", { after: scenario.get([]) });
+  scenario.final(["b"]);
+  assertEquals(check(scenario.evidence()).map(({ checker }) => checker), [LOST, LOST]);
 });
 
 Deno.test("the checkers accept an unacknowledged write that is present, missing, or shown only by some reads", () => {
@@ -70,34 +70,34 @@ Deno.test("the checkers accept a read that misses a write which was not acknowle
 });
 
 Deno.test("a read must show an acknowledged write if W + R > N, and may miss it otherwise", () => {
-  const story = (w: number, r: number) => (k: Story) => {
+  const scenario = (w: number, r: number) => (k: CheckerScenario) => {
     k.put("a", { quorum: w });
     k.get([], { quorum: r });
     k.final(["a"]);
   };
-  verdict([], story(1, 1));
-  verdict([], story(1, 2));
-  verdict([], story(2, 1));
-  verdict([LOST], story(2, 2));
-  verdict([LOST], story(3, 1));
-  verdict([LOST], story(1, 3));
-  verdict([], story(2, 3), { n: 5 });
-  verdict([LOST], story(3, 3), { n: 5 });
+  verdict([], scenario(1, 1));
+  verdict([], scenario(1, 2));
+  verdict([], scenario(2, 1));
+  verdict([LOST], scenario(2, 2));
+  verdict([LOST], scenario(3, 1));
+  verdict([LOST], scenario(1, 3));
+  verdict([], scenario(2, 3), { n: 5 });
+  verdict([LOST], scenario(3, 3), { n: 5 });
   // Two members have only two replicas of a key, so W = 2 and R = 1 overlap.
-  verdict([LOST], story(2, 1), { n: 3, members: 2 });
-  verdict([], story(1, 1), { n: 3, members: 2 });
-  verdict([LOST], story(3, 1), { n: 3, members: 2 });
+  verdict([LOST], scenario(2, 1), { n: 3, members: 2 });
+  verdict([], scenario(1, 1), { n: 3, members: 2 });
+  verdict([LOST], scenario(3, 1), { n: 3, members: 2 });
 });
 
 Deno.test("after one disk is lost, a write with W = 1 may be missing, but a write with W = 2 must be present", () => {
-  const gone = (w: number) => (k: Story) => {
+  const gone = (w: number) => (k: CheckerScenario) => {
     k.put("a", { quorum: w });
     k.final([]);
   };
   verdict([LOST], gone(1));
   verdict([], gone(1), { losses: true });
   verdict([LOST], gone(2), { losses: true });
-  const undone = (w: number) => (k: Story) => {
+  const undone = (w: number) => (k: CheckerScenario) => {
     k.put("a");
     k.del({ after: k.get(["a"]), quorum: w });
     k.final(["a"]);
@@ -107,9 +107,9 @@ Deno.test("after one disk is lost, a write with W = 1 may be missing, but a writ
   verdict([BACK], undone(2), { losses: true });
   verdict([LOST], gone(1), { n: 1 });
   verdict([], gone(2), { members: 1, losses: true }); // with one member, there was only one replica
-  const missed = (quorum: number) => (k: Story) => {
+  const missed = (quorum: number) => (k: CheckerScenario) => {
     k.put("a", { quorum: 3 });
-    k.get([], { quorum }); // from a replica with an older copy of its disk, which it has not noticed yet
+    k.get([], { quorum }); // may reach a replica whose disk was rolled back without its noticing
     k.final(["a"]);
   };
   verdict([LOST], missed(1), { losses: true });
@@ -118,7 +118,7 @@ Deno.test("after one disk is lost, a write with W = 1 may be missing, but a writ
 });
 
 Deno.test("a loss excuses no earlier read, and no write that has reached a disk which loses nothing", () => {
-  const gone = (safeMs: number) => (k: Story) => {
+  const gone = (safeMs: number) => (k: CheckerScenario) => {
     k.put("a", { quorum: 1, safeMs });
     k.final([], { atMs: [100, 110] });
   };
@@ -241,7 +241,7 @@ Deno.test("the checkers report two reads of a key that differ after all faults h
   verdict([], (k) => {
     k.put("a", { outcome: "unknown", atMs: [0, 100] });
     k.final([], { atMs: [50, 60] });
-    k.final(["a"], { atMs: [70, 80] }); // the write was still under way
+    k.final(["a"], { atMs: [70, 80] }); // the write was still in flight, so the final reads may differ
   });
 });
 
@@ -251,7 +251,7 @@ Deno.test("the checkers report a key that cannot be read, or was never read, aft
     k.final([], { outcome: "failed" });
   });
   verdict([], (k) => {
-    k.final([], { outcome: "failed" }); // this read found damage, which was then repaired
+    k.final([], { outcome: "failed" }); // this read hit corrupted data, which was then repaired
     k.final([]);
   });
   verdict(["never read after healing", "not 3 replicas"], (k) => {
@@ -284,18 +284,18 @@ Deno.test("the checkers judge each key only by the calls for this key", () => {
 });
 
 Deno.test("the checkers need unique values, and throw an error if two recorded writes have the same value", () => {
-  const story = new Story();
-  story.put("a");
-  story.put("a");
-  assertThrows(() => check(story.evidence()), TypeError, "two writes of the same value");
+  const scenario = new CheckerScenario();
+  scenario.put("a");
+  scenario.put("a");
+  assertThrows(() => check(scenario.evidence()), TypeError, "two writes of the same value");
 });
 
 Deno.test("the checkers report a write that fails after all faults have ended", () => {
   const evidence = (outcome: "ok" | "failed") => {
-    const story = new Story();
-    story.put("a", { outcome });
-    story.final(outcome === "ok" ? ["a"] : []);
-    const { operations, ...rest } = story.evidence();
+    const scenario = new CheckerScenario();
+    scenario.put("a", { outcome });
+    scenario.final(outcome === "ok" ? ["a"] : []);
+    const { operations, ...rest } = scenario.evidence();
     return { ...rest, operations: operations.map((operation) => ({ ...operation, isFinal: true })) };
   };
   const checkers = (outcome: "ok" | "failed") => check(evidence(outcome)).map(({ checker }) => checker);
@@ -304,10 +304,10 @@ Deno.test("the checkers report a write that fails after all faults have ended", 
 });
 
 Deno.test("a violation names the sentence that it breaks", () => {
-  const sentencesOf = (tell: (story: Story) => unknown) => {
-    const story = new Story();
-    tell(story);
-    return check(story.evidence()).map(({ sentence }) => sentence);
+  const sentencesOf = (tell: (scenario: CheckerScenario) => unknown) => {
+    const scenario = new CheckerScenario();
+    tell(scenario);
+    return check(scenario.evidence()).map(({ sentence }) => sentence);
   };
   assertEquals(sentencesOf((k) => [k.put("a"), k.final([])]), [1]);
   assertEquals(sentencesOf((k) => [k.put("a"), k.put("b", { after: k.get(["a"]) }), k.final(["a", "b"])]), [

@@ -1,4 +1,4 @@
-/** Checkers of what clients were told. `checkers.ts` lists them by sentence. */
+/** Checkers of the responses that clients received. `checkers.ts` lists them by the guarantee that they verify. */
 
 import { type ClientOperation, describe } from "./history.ts";
 import { typeOf } from "../plans/key_types.ts";
@@ -6,25 +6,25 @@ import type { Case } from "./case.ts";
 import type { Sentence, Violation } from "./evidence.ts";
 import { type KeyHistory, NONE } from "./key_history.ts";
 
-/** How much later than its deadline a call may end. Nodes and clients look for overdue calls only at intervals. */
+/** How long after its deadline a call may end, because nodes and clients check for timeouts only periodically. */
 const LATE_MS = 400;
 
-/** Sentence 1: after healing, every acknowledged write is there, unless it was replaced. */
+/** Guarantee 1 (durability): the final reads return every acknowledged write that was not replaced. */
 export function acknowledgedWritesAreKept(evidence: Case): Violation[] {
   return findMissingWrites(evidence, 1);
 }
 
-/** Sentence 4: also during faults, a read sees every acknowledged write, unless one of the two is sloppy. */
+/** Guarantee 4: even during faults, a read sees every acknowledged write, unless the read or the write was sloppy. */
 export function readsSeeAcknowledgedWrites(evidence: Case): Violation[] {
   return findMissingWrites(evidence, 4);
 }
 
-/** Sentence 5: no write in doubt takes the place of a write that began after its error. */
+/** Guarantee 5: a write that failed with an unknown outcome never replaces a write that began after that failure. */
 export function failedWritesUndoNothing(evidence: Case): Violation[] {
   return findMissingWrites(evidence, 5);
 }
 
-/** The sentence that is broken if `read` misses the acknowledged `write`. */
+/** Returns the number of the guarantee that is violated if `read` misses the acknowledged `write`. */
 function blameSentence(write: ClientOperation, read: ClientOperation, history: KeyHistory): Sentence {
   const shown = history.listed(history.shown(read));
   if (shown.some(({ outcome, endMs }) => outcome === "unknown" && endMs <= write.startMs)) return 5;
@@ -32,16 +32,16 @@ function blameSentence(write: ClientOperation, read: ClientOperation, history: K
 }
 
 /**
- * A read shows every write that it must have known, unless the write was replaced. A write counts as
- * replaced if any possible context can explain it ({@link KeyHistory.atMost}). So this checker reports only writes
- * that are certainly lost.
+ * Finds the acknowledged writes that a read should have returned but did not, and reports those that violate the
+ * guarantee numbered `sentence`. A missing write is accepted if any possible context could have replaced it
+ * ({@link KeyHistory.atMost}), so only writes that are certainly lost are reported.
  *
- * With W + R > N, every later read meets every acknowledged write. If one of the two has said `sloppy`, hints have
- * counted too, and this is promised only for reads after healing.
+ * With W + R > N, the quorum of every later read overlaps that of every acknowledged write. If the read or the write
+ * was sloppy, fallback nodes counted towards its quorum, and only the final reads are guaranteed to see the write.
  *
- * For acknowledged writes it follows that reads are monotonic: if an earlier read must have known a write, a later
- * read whose quorum overlaps too must know it as well. For other writes this does not follow. Perhaps only one
- * replica has a write that nobody acknowledged. Then one read may ask that replica, and the next read may not.
+ * Reads are therefore monotonic for acknowledged writes: if one read must observe a write, so must every later read
+ * with an overlapping quorum. This does not hold for an unacknowledged write, which may be on a single replica. One
+ * read may contact that replica, and the next read may not.
  */
 function findMissingWrites({ keys }: Case, sentence: Sentence): Violation[] {
   return eachRead(keys, (read, history) => {
@@ -57,15 +57,15 @@ function findMissingWrites({ keys }: Case, sentence: Sentence): Violation[] {
 }
 
 /**
- * Sentence 3: a read shows no value that was replaced or deleted by a write that the read also shows, or
- * must have known. This also checks that contexts cover acknowledged writes, because a write with
- * such a context has replaced them everywhere.
+ * Guarantee 3 (only concurrent writes become siblings): a read must not return a value that was replaced or deleted by
+ * a write that the read also returned, or must have observed. This also verifies that a read's context covers the
+ * acknowledged writes, because a write with that context must replace them on every replica.
  *
- * Together with {@link acknowledgedWritesAreKept}, this ensures that the siblings of a final read are exactly the
- * concurrent writes. That checker reports missing siblings, and this one reports siblings that should be gone. A
- * write of unknown outcome may be among the siblings or not.
+ * {@link acknowledgedWritesAreKept} reports missing siblings, and this checker reports siblings that should be gone.
+ * Together they ensure that the siblings of a final read are exactly the concurrent writes. A write with an unknown
+ * outcome may or may not be among them.
  *
- * A re-sent write may take effect twice before its call returns, so it may be back after a concurrent write has
+ * A retried write may take effect twice before its call returns, so its value may reappear after a concurrent write has
  * replaced it ({@link KeyHistory.atLeast}). `lateRetries` counts such cases.
  */
 export function siblingsAreConcurrent(evidence: Case): Violation[] {
@@ -77,9 +77,10 @@ export function siblingsAreConcurrent(evidence: Case): Violation[] {
 }
 
 /**
- * Sentence 3: among `set`s and `delete`s the latest wins, whether they have seen each other or not. So no read shows
- * two `set`s, or one that is certainly older than a known overwrite. {@link siblingsAreConcurrent} reports the replaced
- * ones. Keys with atomic changes are not judged, because a change carries the value of a `set` on.
+ * Guarantee 3: among `set`s and `delete`s the last write wins, whether or not they saw each other. A read must
+ * therefore not return the values of two `set`s, or a `set` that is certainly older than an overwrite that the read
+ * must have observed. Values that were replaced through a context are left to {@link siblingsAreConcurrent}. Keys that
+ * get atomic writes are skipped, because an atomic write copies the value of a `set` into a new version.
  */
 export function latestOverwriteWins({ keys }: Case): Violation[] {
   return eachRead(keys, (read, history) => {
@@ -95,8 +96,8 @@ export function latestOverwriteWins({ keys }: Case): Violation[] {
 }
 
 /**
- * Finds every write `back` that a read shows although it was replaced. The write that replaced it is also shown by
- * the read, or the read must have known it.
+ * Finds the replaced values that reads returned. In each result, `read` returned the value of the write `back`,
+ * although it also returned, or must have observed, the `write` that replaced `back`.
  */
 export function* returned(
   { keys }: Case,
@@ -113,15 +114,16 @@ export function* returned(
 }
 
 /**
- * Every value that a read shows was written, did not come from a later write or from one that
- * certainly failed, and is shown once.
+ * Checks that every value that a read returned was written by some client, and appears only once in the result. The
+ * write must not have begun after the read ended, and must not have definitely failed.
  *
- * Assumes that all puts of a history have different values, and that a damaged value equals none of them.
+ * Assumes that all puts of a history write different values, and that a corrupted value equals none of them.
  */
 export function valuesAreReal({ keys }: Case): Violation[] {
   return eachRead(keys, (read, history) => {
     const wrong: string[] = [];
-    // A re-sent `set` may take effect twice. An increment of its first version may race with the second one, and lose.
+    // A retried `set` of a counter may create two versions. An increment of the first version may then lose to the
+    // second, so the value of the `set` may legitimately appear in both the winning and the losing sibling.
     const once = read.values.filter((value) =>
       !(history.writeOf(value)?.isTwice && read.losers?.includes(value))
     );
@@ -137,8 +139,8 @@ export function valuesAreReal({ keys }: Case): Violation[] {
 }
 
 /**
- * Sentence 4: a read that begins after a value has expired does not show it. {@link readsSeeAcknowledgedWrites} checks
- * that the value is shown until then.
+ * Guarantee 4 (expiry is as accurate as the clocks): a read that begins after a value has expired must not return it.
+ * {@link readsSeeAcknowledgedWrites} checks that reads do return the value until then.
  */
 export function expiredValuesGo({ keys }: Case): Violation[] {
   return eachRead(keys, (read, history) => {
@@ -154,8 +156,8 @@ export function expiredValuesGo({ keys }: Case): Violation[] {
 }
 
 /**
- * A context that is damaged or belongs to another key is refused, and its write changes nothing, even if the client
- * got another answer. No other context is refused.
+ * Checks that a write is refused if its context is corrupted or belongs to another key, and that such a write has no
+ * effect, whatever response the client got. A valid context must never be refused.
  */
 export function badContextsAreRefused({ keys, operations }: Case): Violation[] {
   const judged = operations.flatMap((operation) => {
@@ -178,11 +180,11 @@ export function badContextsAreRefused({ keys, operations }: Case): Violation[] {
 }
 
 /**
- * For all writes and not only for acknowledged ones: after healing, when no request is under way,
- * values neither appear nor disappear. Each final read merges the data of all N replicas, so all final reads of a
- * key show the same values.
+ * Checks that values neither appear nor disappear once all faults have healed and no request is in flight. This also
+ * covers unacknowledged writes. Each final read merges the data of all N replicas, so all final reads of a key must
+ * return the same values.
  *
- * Assumes that the final reads begin when the last write has ended and the nodes have finished their work for it.
+ * Assumes that the final reads begin after the last write has ended and the nodes have finished processing it.
  */
 export function finalReadsAgree({ keys }: Case): Violation[] {
   const violations: Violation[] = [];
@@ -200,9 +202,9 @@ export function finalReadsAgree({ keys }: Case): Violation[] {
 }
 
 /**
- * After healing, every key can be read from all N replicas, through every node. The first read
- * may find damage and fail. The damage is then repaired, so the last read must succeed. A key without a final read
- * is reported too, because nothing is known about it.
+ * Checks that after all faults have healed, every key can be read from all N replicas, through every node. The first
+ * read may hit corrupted data and fail. That triggers a repair, so the last read must succeed. A key without a final
+ * read is reported too, because nothing could be verified about it.
  */
 export function everythingIsReadable({ operations }: Case): Violation[] {
   const last = new Map<string, ClientOperation | null>();
@@ -218,23 +220,23 @@ export function everythingIsReadable({ operations }: Case): Violation[] {
 }
 
 /**
- * After healing, a write through any node reaches all N replicas. Other checkers would not
- * notice a store that refuses all writes, because it loses none.
+ * Checks that after all faults have healed, a write through any node reaches all N replicas. The other checkers would
+ * not notice a store that refuses all writes, because such a store loses no data.
  */
 export function everythingIsWritable({ operations }: Case): Violation[] {
   return operations.filter(({ isFinal, kind, outcome }) => isFinal && kind === "put" && outcome !== "ok")
     .map((write) => ({ checker: "not writable after healing", key: write.key, detail: describe(write) }));
 }
 
-/** A listing has a deadline for each page. No history has listings with more pages than this. */
+/** The timeout of a `list` call applies to each page. No `list` call in a history fetches more pages than this. */
 const MAX_PAGES = 20;
 
 /**
- * Every call ends, and not later than its deadline. Assumes that the clocks of clients are right
- * (those of nodes may be wrong), and that the history went on until after the last deadline.
+ * Checks that every call ends by its deadline. Assumes that the clients' clocks are correct (the nodes' clocks may be
+ * wrong), and that the simulation continued past the last deadline.
  */
 export function deadlinesAreKept({ operations }: Case): Violation[] {
-  // The call `WATCH` is two requests, each with its own deadline: a read, and then `EXEC` (seed 396755598).
+  // A `WATCH` call makes two requests, a read and then `EXEC`, and each has its own deadline (see seed 396755598).
   const limitMs = ({ kind, verb, timeoutMs }: ClientOperation) =>
     (verb === "WATCH" ? 2 : 1) * ((kind === "list" ? MAX_PAGES : 1) * timeoutMs + LATE_MS);
   return operations
@@ -246,10 +248,13 @@ export function deadlinesAreKept({ operations }: Case): Violation[] {
     }));
 }
 
-/** The error `overloaded`, at the native port and at the Redis port. */
+/** Matches the `overloaded` error of the native port, and its Redis equivalent `TRYAGAIN`. */
 const OVERLOADED = /^overloaded|-TRYAGAIN /;
 
-/** A call that ends as `overloaded` is never in doubt. The other checkers then demand that it has no effect. */
+/**
+ * Checks that an `overloaded` error is always a definite failure, and never leaves the outcome unknown. The other
+ * checkers then verify that the call had no effect.
+ */
 export function overloadIsDefinite({ operations }: Case): Violation[] {
   return operations
     .filter(({ outcome, error }) => outcome === "unknown" && OVERLOADED.test(error ?? ""))
@@ -260,18 +265,21 @@ export function overloadIsDefinite({ operations }: Case): Violation[] {
     }));
 }
 
-/** Enough time for a client to give up on a silent node, and for the next node to give up on a silent coordinator. */
+/**
+ * A call with a shorter timeout than this is not required to find a quorum. It is long enough for a client to fail over
+ * from an unresponsive node, and for the next node to fail over from an unresponsive coordinator.
+ */
 const TIMEOUT_MS = 5_000;
-/** The errors of calls that did not find a quorum. */
+/** Matches the errors of calls that failed to reach a quorum. */
 const NO_QUORUM = /^(unavailable|quorum-unmet|timeout|connect|lost)/;
 
 /**
- * Sentence 3: the store stays readable and writeable. If all faults hit a few nodes, and a call needs no
- * more replicas than are left, the call succeeds, whichever node is asked first.
+ * Guarantee 3 (availability): if faults affect only a few nodes, and a call needs no more replicas than remain healthy,
+ * the call must succeed, whichever node the client contacts first.
  *
- * Assumes that clients know the address of a healthy node, that fewer than half of the nodes have faults, and that
- * a call has at least {@link TIMEOUT_MS}. Calls with less time are not judged. Neither are atomic calls and calls for
- * strings, because they are not sent to a second node.
+ * Assumes that clients know the address of a healthy node, and that fewer than half of the nodes have faults. Calls
+ * with a timeout below {@link TIMEOUT_MS} are skipped. So are atomic calls and calls on Redis strings, because they are
+ * not retried at a second node.
  */
 export function quorumsAreFound({ operations, replicas, faultyNodes }: Case): Violation[] {
   if (faultyNodes === undefined) return [];

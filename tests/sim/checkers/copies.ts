@@ -1,6 +1,7 @@
 /**
- * Finds out from when a write with W = 1 must survive the loss of data. A write may be lost only if each of its copies
- * is on a lost disk or behind a hole. Clients cannot see the copies, so the simulator watches what the stores write.
+ * Determines the time from which a write with W = 1 must survive data loss. Such a write may be lost only if every copy
+ * of it is on a disk that is lost or damaged. Clients cannot see the copies, so the simulator watches what the stores
+ * write.
  */
 
 import { readVersions } from "../../../net/test_cluster/instruments/engines.ts";
@@ -15,14 +16,16 @@ import type { ClientOperation } from "./history.ts";
 /** A version that some store has written. */
 interface Version {
   readonly key: string;
-  /** Null for a tombstone. */
+  /** The version's value, or null for a tombstone. */
   readonly value: string | null;
   readonly createdMs: number;
-  /** When it became durable on each node that loses no data, in that order. */
+  /**
+   * When the version became durable on each node whose disk loses no data, by node index and in chronological order.
+   */
   readonly durableMs: Map<number, number>;
 }
 
-/** Records which versions are durable on the nodes that lose no data. */
+/** Records when each version becomes durable on the nodes for which the plan contains no data loss. */
 export class Copies {
   readonly #versions = new Map<string, Version>();
   readonly #losers: ReadonlySet<number>;
@@ -31,12 +34,12 @@ export class Copies {
 
   constructor({ faults, quorum, clients }: Plan, readonly now: () => number) {
     this.#losers = new Set(faults.filter(({ kind }) => FAULTS[kind].loses).flatMap(losersOf));
-    // If members change, one node may hand its copy over to the node that loses it.
+    // If the membership changes, require two copies: one holder may hand its copy off to the node that loses data.
     this.#needed = faults.some(({ kind }) => MEMBERSHIP.has(kind)) ? 2 : 1;
     this.#isIdle = this.#losers.size === 0 || clients.flat().every((call) => (call.quorum || quorum.w) > 1);
   }
 
-  /** Returns an engine that does the same as the replica store's engine of this node, and is watched. */
+  /** Wraps the engine of the replica store on node `index`, to record when each of its versions becomes durable. */
   watch(engine: Engine, index: number): Engine {
     const write: Engine["write"] = (changes) => {
       const durable = engine.write(changes);
@@ -62,9 +65,12 @@ export class Copies {
     });
   }
 
-  /** See {@link ClientOperation.safeMs}. A delete waits for all tombstones of its key that appeared during the call. */
+  /**
+   * Returns the time from which a write must survive data loss ({@link ClientOperation.safeMs}). A delete has no value
+   * that identifies its tombstone, so all tombstones created for its key during the call must be safe.
+   */
   safeMs({ key, value, startMs, endMs, saidSloppy }: ClientOperation): number {
-    if (value === null && saidSloppy) return Infinity; // its own tombstone may be only a hint
+    if (value === null && saidSloppy) return Infinity; // a sloppy delete's tombstone may exist only as a hint
     const times = [...this.#versions.values()]
       .filter((version) => version.key === key && version.value === value)
       .filter(({ createdMs }) => value !== null || startMs <= createdMs && createdMs <= endMs)

@@ -2,7 +2,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { deadlinesAreKept } from "./client_checkers.ts";
 import type { ClientOperation } from "./history.ts";
 
-/** Whether the checker objects to an atomic call that has a timeout of 5 s and ends after `endMs`. */
+/** Whether `deadlinesAreKept` reports an atomic call that has a timeout of 5 s and takes `endMs` to complete. */
 function isLate(verb: string, endMs: number): boolean {
   const call = { id: 1, client: "c0", kind: "atomic", key: "k", value: "v", outcome: "ok", values: [] };
   const operation = { ...call, verb, startMs: 0, endMs, timeoutMs: 5_000 } as unknown as ClientOperation;

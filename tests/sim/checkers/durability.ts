@@ -1,16 +1,16 @@
 /**
- * Checks at the moment of each acknowledgement whether it is true.
+ * Checks, at the moment of each acknowledgement, that the acknowledged write really is durable.
  *
- * Naive attempt: cut the power now and then, and look for missing writes afterwards. If a write was acknowledged
- * too early, this shows it only if the power fails within the next millisecond. Instead, this module compares every
+ * The naive approach is to cut the power now and then, and to look for missing writes afterwards. That detects a
+ * premature acknowledgement only if the power fails within the next millisecond. Instead, this module compares every
  * acknowledgement with the contents of the simulated disks, whether the power fails or not:
  *
- * - When an engine says that a record is durable, the disk must hold it until another record replaces it: in one
- *   file, and completely synced.
- * - When a client hears that its write was acknowledged, at least W nodes must have said that a record with its
- *   value is durable. If each machine is a zone, these nodes must be on W machines.
+ * - Once a storage engine reports a record as durable, the disk must hold that record, in one file and fully synced,
+ *   until another record replaces it.
+ * - When a client receives the acknowledgement of a write, at least W nodes must have reported a record with its value
+ *   as durable. If each machine is a zone, these nodes must be on W different machines.
  *
- * The disks are searched for the exact bytes of a record. So engines must not compress them.
+ * The checker searches the disks for the exact bytes of a record, so engines must not compress records.
  */
 
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -29,9 +29,9 @@ interface Found {
   readonly position: number;
 }
 
-/** A store of a node. */
+/** Identifies one store of a node, and where it keeps its files. */
 interface Place {
-  /** The disk of the store. */
+  /** Returns the simulated disk that holds the store's files, or null if there is none. */
   readonly disk: () => SimulatedDisk | null;
   /** The directory of the store on the disk. */
   readonly directory: string;
@@ -39,18 +39,18 @@ interface Place {
   readonly index: number;
 }
 
-/** The last write of a key in a store. */
+/** The most recent record that a store wrote for a key. */
 interface Kept {
   readonly key: string;
   readonly record: Uint8Array;
   isDurable: boolean;
-  /** The place of the record on the disk at the last check. */
+  /** Where the previous check found the record on the disk. The next check looks there first. */
   found: Found | null;
 }
 
 /** Watches the stores of all nodes, and checks their acknowledgements. */
 export class Durability {
-  /** The acknowledgements that were not true. */
+  /** One violation for each acknowledgement of data that was not durable. */
   readonly violations: Violation[] = [];
   /** All records that were ever durable, by key and node. */
   readonly #records = new Map<string, Map<number, Uint8Array[]>>();
@@ -59,14 +59,14 @@ export class Durability {
   readonly #members: number;
 
   /**
-   * @param members the number of members: no write can have more copies
-   * @param hosts the host of each node, if the copies on one host count as one
+   * @param members the number of members, which limits how many copies a write can have
+   * @param hosts the host of each node; if given, several copies on the same host count as one
    */
   constructor(members: number, readonly hosts: readonly string[] = []) {
     this.#members = members;
   }
 
-  /** Return an engine that does the same and is watched from now on. */
+  /** Wraps a storage engine, so that the disk is checked whenever the engine reports a write as durable. */
   watch(engine: Engine, place: Place): Engine {
     this.#places.set(`${place.directory} ${place.index}`, place);
     const newest = new Map<string, Kept>();
@@ -108,11 +108,11 @@ export class Durability {
       if (kept.found !== null) continue;
       const detail = `node${index + 1}: ${record.length} bytes of ${key} in ${directory}`;
       this.violations.push({ sentence: 1, checker: "a durable record is not on the disk", detail, key });
-      newest.delete(name); // report it only once
+      newest.delete(name); // report each missing record only once
     }
   }
 
-  /** Check a write that a client was told has succeeded. `operations`: all calls of clients so far. */
+  /** Checks that a write which was just acknowledged is durable on W machines. `operations` lists all calls so far. */
   onAcknowledged(operation: ClientOperation, operations: readonly ClientOperation[]): void {
     const { key, value } = operation;
     const quorum = Math.min(operation.quorum, this.#members);
@@ -125,7 +125,8 @@ export class Durability {
       ) => this.hosts[index] ?? index),
     );
     if (copies.size >= quorum) return;
-    // A write that was under way during a power cut may have reached the disk all the same (1800801279).
+    // Also search the disks: a write that was in flight during a power cut may be durable although its engine never
+    // reported that (seed 1800801279).
     for (const { disk, directory, index } of this.#places.values()) {
       if (find(disk()?.durableFiles(directory) ?? new Map(), bytes)) copies.add(this.hosts[index] ?? index);
     }
@@ -140,14 +141,17 @@ export class Durability {
   }
 }
 
-/** Whether another write may have replaced this one before it reached all replicas. Then they need not store it. */
+/**
+ * Whether `other` may have replaced the given write while that write was still on its way to the replicas. In that case
+ * the replicas need not store the replaced value.
+ */
 function mayReplace(other: ClientOperation, { id, key, startMs }: ClientOperation): boolean {
   const isOver = other.outcome === "ok" || other.outcome === "failed";
   return other.id !== id && other.key === key && other.kind !== "get" &&
     (other.context !== null || other.asked > 0) && !(isOver && other.endMs <= startMs);
 }
 
-/** Find a file with these bytes. `last`: an earlier result, which is tried first. */
+/** Finds a file that contains `bytes`. `last` is the result of an earlier search, and is tried first. */
 function find(
   files: ReadonlyMap<string, Uint8Array>,
   bytes: Uint8Array,

@@ -1,4 +1,4 @@
-/** The checker that compares acknowledged writes with the contents of the simulated disks. */
+/** Tests the checker that compares acknowledged writes with the contents of the simulated disks. */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -8,8 +8,9 @@ import { Durability } from "./durability.ts";
 import { History } from "./history.ts";
 
 /**
- * A node writes a record. Then it either reports that the record is durable, or it dies before that. In both cases
- * the client's write is acknowledged. Returns the names of the violations that the checker finds.
+ * Simulates a node that writes a record, syncs it if `isSynced`, and then either reports it as durable or crashes
+ * before reporting anything. In both cases the client's write is acknowledged. Returns the names of the violations that
+ * the checker finds.
  */
 async function acknowledged(says: "durable" | "nothing", isSynced: boolean): Promise<string[]> {
   const simulation = new Simulation({ seed: 1 });

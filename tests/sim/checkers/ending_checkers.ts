@@ -1,6 +1,6 @@
 /**
- * Checkers of the soundness of the cluster after everything has healed. All nodes are asked through the commands that
- * operators use, and no answer is trusted more than the others.
+ * Checkers of the cluster's health after all faults have healed. The simulator queries every node with the same
+ * commands that operators use, and trusts no node's answer more than another's.
  */
 
 import { describe } from "./history.ts";
@@ -8,22 +8,28 @@ import { isLinearizable, typeOf } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
 import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
 
-/** The states of a node that works normally. The second one applies if the cluster has fewer than N members. */
+/** The states that a healthy node reports. It is under-replicated if the cluster has fewer than N members. */
 const SERVING = "serving";
 const UNDER_REPLICATED = "under-replicated";
 
-/** The writer ids of stores begin with these digits. Every other entry of a version vector is a marker. */
+/**
+ * In a version vector, the writer id of a store begins with these hex digits. Every other entry is a retry marker or a
+ * rewrite marker (see `actors/dynamo/object/object.ts`).
+ */
 const STORE_PREFIX = "ff";
-/** A rewrite marker has the id of a store, with these digits in front instead. */
+/** Matches the writer id of a rewrite marker, which is a store's writer id with the prefix `fe` instead of `ff`. */
 const REWRITE_MARKER = /^fe/;
 
-/** Up to this many waiting messages or jobs, and connected clients, are normal: the checker causes some itself. */
+/**
+ * An idle node may have this many queued messages, queued jobs or connected clients, because the checker's own queries
+ * cause a few. More than this is reported as a backlog.
+ */
 export const FEW = 8;
 
 /**
- * All N replicas of a key exist, can say what they hold, and hold the same clock, siblings and
- * tombstones. The final reads have asked all replicas of every key, so read repair had its chance. {@link
- * treesAgree} checks that replicas become equal without reads.
+ * Checks that all N replicas of each key respond, and hold the same version vector, siblings and tombstones. The final
+ * reads have contacted all replicas of every key, so read repair has had a chance to run. {@link treesAgree} checks
+ * that replicas also converge without reads.
  */
 export function replicasAgree({ ending, keys, replicas }: Case): Violation[] {
   const violations: Violation[] = [];
@@ -39,9 +45,9 @@ export function replicasAgree({ ending, keys, replicas }: Case): Violation[] {
 }
 
 /**
- * Within a bounded time after healing, all owners of a partition have equal hash trees, even if nobody
- * reads. A hash tree must also match the data of its node. If a node ever found one of its own trees to be wrong,
- * it has a bug, even if it corrected the tree.
+ * Checks that all owners of a partition have equal hash trees within a bounded time after the faults have healed, even
+ * without reads. A hash tree must also match its node's data. If a node ever found one of its own trees to be wrong,
+ * that indicates a bug, even if the node then corrected the tree.
  */
 export function treesAgree({ ending, replicas }: Case): Violation[] {
   const { nodes, trees } = ending;
@@ -66,22 +72,23 @@ export function treesAgree({ ending, replicas }: Case): Violation[] {
 }
 
 /**
- * Replicas hold the values that the last final read showed, as far as their sizes
- * tell. They hold no more tombstones than there were deletes that may have happened. And their clocks cover
- * all their siblings.
+ * Checks that each replica stores the values that the last final read returned, comparing only their sizes. A replica
+ * must also hold no more tombstones than there were possible deletes, and its version vector must cover all of its
+ * siblings.
  *
- * A value that has expired is deleted, but only when all its siblings have expired too. Until then replicas hold
- * it, and no read shows it. Every owner may delete it, so each expired value allows one tombstone for each replica.
- * So does a `set` that has lost to an overwrite which had not seen it. Replicas hold it until it is collected.
+ * Replicas may store two kinds of value that reads do not return. An expired value stays until all its siblings have
+ * expired too. A `set` that lost to an overwrite which had not seen it stays until it is garbage collected. Every owner
+ * may delete such a value, so each of them allows one more tombstone per replica.
  *
- * Assumes that nothing was written after that read. Tombstones may be missing, because they are collected.
+ * Assumes that nothing was written after the last final read. Tombstones may be missing, because they are garbage
+ * collected.
  */
 export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
   const states = Map.groupBy(ending.replicas, ({ key }) => key);
   return [...states].flatMap(([key, replicas]) => {
     const history = keys.get(key);
     const { reads = [], writes = [], type } = history ?? {};
-    const isMerged = type !== undefined; // then readers get one value, made of all that replicas hold
+    const isMerged = type !== undefined; // reads of a typed key may merge the stored siblings into one value
     const last = reads.findLast(({ isFinal }) => isFinal);
     const shown = last && last.values.map((value) => sizeOf(value));
     const happened = writes.filter(({ outcome }) => outcome !== "failed");
@@ -100,7 +107,8 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
       if (shown !== undefined && !isMerged && !isHeld(shown, held, hidden)) {
         wrong.push("a replica holds other than what is read");
       }
-      // A leader may write a tombstone again, and the atomic calls of a linearizable key are not among `writes`.
+      // Skip keys that get atomic calls: their leader may write the same tombstone again, and the deletes of a
+      // linearizable key are not listed in `writes`.
       if (siblings.length - held.length > deletes && type !== "shared" && !isLinearizable(key)) {
         wrong.push("more tombstones than deletes");
       }
@@ -117,13 +125,13 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
 }
 
 /**
- * All members have the same ring, of the same cluster, with the same members. Every member was asked,
- * and every member considers all others alive. Every partition has N distinct owners, or all members if there are
- * fewer than N. The owners themselves are compared, not only the checksum of the ring.
+ * Checks that all members report the same ring, cluster id and member list, that every member was queried, and that
+ * each considers all others alive. Every partition must have N distinct owners, or all members if there are fewer than
+ * N. The owner lists themselves are compared, not only the ring's checksum.
  *
- * Assumes that membership changes are over, and that gossip and the failure detectors had enough time. This checker
- * cannot see whether every partition also has its owners while the ring changes. `plan_test.ts` and
- * `paxos_test.ts` test that, and in a history it shows when a write does not find W replicas.
+ * Assumes that membership changes have finished, and that gossip and the failure detectors have had time to converge.
+ * This checker cannot see whether every partition keeps its owners while the ring is changing. `plan_test.ts` and
+ * `paxos_test.ts` test that, and in a history such a bug shows up as a write that cannot reach W replicas.
  */
 export function ringIsAgreed({ ending: { nodes }, members, replicas }: Case): Violation[] {
   const violations: Violation[] = [];
@@ -158,13 +166,13 @@ export function ringIsAgreed({ ending: { nodes }, members, replicas }: Case): Vi
 }
 
 /**
- * After healing, every store accepts writes and is complete. So damage that was found has been
- * repaired from other replicas, and a store that lost acknowledged writes has them again. A node raises an alarm if
- * a value in memory or in a message does not match its CRC, or if a version was never created. If no disk lost
- * data, there must be no alarm.
+ * Checks that after all faults have healed, every store accepts writes and has no incomplete partition. This means that
+ * any detected corruption has been repaired from other replicas, and that a store which lost acknowledged writes has
+ * recovered them. Unless a disk lost data, no node may have raised an alarm. (A node raises one if a value in memory or
+ * in a message does not match its CRC, or if it encounters a version that was never created.)
  *
- * This checker does not see damage that nobody has read. A read that meets damage shows it to {@link
- * replicasAgree}, or as a value that nobody wrote. The scrub finds the rest: see `scrub_test.ts`.
+ * This checker cannot see corruption in data that was never read. Corruption that a read encounters is reported by
+ * {@link replicasAgree}, or as a value that nobody wrote. The background scrub finds the rest: see `scrub_test.ts`.
  */
 export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): Violation[] {
   const violations: Violation[] = [];
@@ -184,16 +192,17 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
 }
 
 /**
- * When all calls have ended, no request is under way, mailboxes are empty, and nothing has grown
- * without limit: connections, keys, and entries of version vectors. A vector has one entry for each actor
- * that wrote the key. A store takes a new writer id when it starts and, if disks may lose data, also when it
- * notices a loss. A vector also has one retry marker for each write that was re-sent. If plain writes meet
- * changes on a key, it may have one rewrite marker for each actor.
+ * Checks for leaks once all calls have ended. No request may be in flight, the actors' mailboxes must be nearly empty,
+ * and the numbers of connections, keys and version vector entries must be bounded.
  *
- * Assumes that the checker is the only client by then. All members are up, so all hints have been delivered
- * and take no space. Almost no background work is left; a little goes on for ever. How much was waiting during
- * the faults is not visible here: `queue_test.ts` tests the limits of mailboxes, and `hints_test.ts` those
- * of hint stores.
+ * A version vector has one entry for each writer id that wrote the key. A store takes a new writer id when it starts,
+ * and also when it detects data loss. A vector may also have one retry marker for each retried write and, if the key
+ * gets both plain and atomic writes, one rewrite marker for each writer id.
+ *
+ * Assumes that the checker is the only remaining client. All members are up, so all hints must have been delivered and
+ * their space freed. A little background work may remain, because some of it never stops. This checker cannot see how
+ * long the queues were during the faults: `queue_test.ts` tests the limits of mailboxes, and `hinted_handoff_test.ts`
+ * those of hint stores.
  */
 export function nothingPilesUp(
   { ending: { nodes, replicas }, keys, losses, members, starts, resent = 0 }: Case,
@@ -230,11 +239,11 @@ export function nothingPilesUp(
 }
 
 /**
- * A deleted key does not take space for ever. Within a bounded time after healing, when all
- * members are up, no store has a key that holds nothing but tombstones.
+ * Checks that deleted keys are garbage collected. Within a bounded time after the faults have healed and all members
+ * are up, no store may have a key that consists only of tombstones.
  *
- * Assumes that replicas agree by then, which needs anti-entropy, and that nothing was deleted since. A store might
- * not know all of its tombstones, so the replicas are asked as well.
+ * Assumes that anti-entropy has made the replicas agree by then, and that nothing was deleted since. A store's own
+ * count might miss some of its tombstones, so the replicas' contents are inspected as well.
  */
 export function tombstonesGo({ ending: { nodes, replicas, trees } }: Case): Violation[] {
   if (trees === undefined) return [];
@@ -254,7 +263,7 @@ export function tombstonesGo({ ending: { nodes, replicas, trees } }: Case): Viol
 
 type Counted = readonly [actor: string, counter: number];
 
-/** Split `actor:counter`. */
+/** Parses a version vector entry of the form `actor:counter`. */
 function counted(entry: string): Counted {
   const [actor = "", counter] = entry.split(":");
   return [actor, Number(counter)];
@@ -267,8 +276,8 @@ function sizeOf(value: string): number {
 }
 
 /**
- * Whether a replica holds the values that are shown, and beside them only values that may be
- * hidden. Compares sizes.
+ * Whether a replica stores (`held`) every value that a read returned (`shown`), and otherwise only values that reads
+ * may omit (`hidden`). Each value is represented by its size.
  */
 function isHeld(shown: readonly number[], held: readonly number[], hidden: readonly number[]): boolean {
   const more = without(held, shown);

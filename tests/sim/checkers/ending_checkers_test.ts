@@ -1,25 +1,26 @@
 /**
- * Tests of the checkers of the final state. Each test takes the answers of a healthy cluster and changes one thing.
+ * Tests the checkers of a cluster's final state. Each test starts from the reports of a healthy cluster, and corrupts
+ * one detail.
  */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { check } from "./checkers.ts";
 import type { Evidence } from "./evidence.ts";
-import { type Cast, Story } from "./testing/scenario.ts";
+import { type Cast, CheckerScenario } from "./testing/scenario.ts";
 
-/** Makes evidence writeable. */
+/** A deeply mutable version of `T`, so that a test can modify the evidence. */
 type Draft<T> = T extends readonly (infer Each)[] ? Draft<Each>[]
   : T extends object ? { -readonly [Name in keyof T]: Draft<T[Name]> }
   : T;
 
-/** Evidence with two siblings and a delete that has not seen them. */
+/** Returns correct evidence for a key with two siblings and one delete, which had no context and so removed neither. */
 function original(cast: Cast = {}): Draft<Evidence> {
-  const story = new Story(cast);
-  story.put("a");
-  story.put("bb");
-  story.del();
-  story.final(["a", "bb"]);
-  return structuredClone(story.evidence()) as Draft<Evidence>;
+  const scenario = new CheckerScenario(cast);
+  scenario.put("a");
+  scenario.put("bb");
+  scenario.del();
+  scenario.final(["a", "bb"]);
+  return structuredClone(scenario.evidence()) as Draft<Evidence>;
 }
 
 /** Change the evidence of a healthy cluster, and return what the checkers find. */
@@ -79,7 +80,7 @@ Deno.test("the checkers report replicas that agree with each other but not with 
   assertEquals(spoil((siblings) => siblings.push({ ...siblings[0]! })), [other]);
   const bury = (siblings: { dot: string; sizeBytes: number; tombstone: boolean }[]) =>
     siblings.push({ dot: "ff:1", sizeBytes: 0, tombstone: true });
-  assertEquals(spoil(bury), []); // the story has one delete
+  assertEquals(spoil(bury), []); // the scenario has one delete, so one tombstone is allowed
   assertEquals(spoil((siblings) => bury(siblings) + bury(siblings)), ["more tombstones than deletes"]);
   const denied = spoiled((e) => {
     e.operations.find(({ kind }) => kind === "del")!.outcome = "failed";
@@ -137,7 +138,7 @@ Deno.test("the checkers report a node that does not recover, or that raises an a
     assertEquals(spoiled((e) => node(e).status.state = state), ["a node does not serve after healing"]);
   }
   const boasts = spoiled((e) => node(e).status.state = "serving", { members: 2 });
-  assertEquals(boasts, ["a node does not serve after healing"]); // there are two members, and N is 3
+  assertEquals(boasts, ["a node does not serve after healing"]); // 2 members < N: must be under-replicated
   assertEquals(spoiled((e) => node(e).status.store.damage = 3), []); // the damage was found and repaired
   assertEquals(spoiled((e) => node(e).status.store.alarms = 1), ["an alarm without a cause"]);
   assertEquals(spoiled((e) => node(e).status.store.alarms = 1, { losses: true }), []);
@@ -148,7 +149,7 @@ Deno.test("the checkers report requests, messages, hints, connections and keys t
     "requests are under way after all ended",
   ]);
   const waiting = (count: number) => spoiled((e) => node(e).status.actors[0]!.waiting = count);
-  assertEquals(waiting(1), []); // the checker's own question
+  assertEquals(waiting(1), []); // the checker's own status request may be in the mailbox
   assertEquals(waiting(9), ["a mailbox does not empty"]);
   assertEquals(spoiled((e) => node(e).status.hints.count = 1), ["hints are not given back"]);
   assertEquals(spoiled((e) => node(e).status.hints.bytes = 1), ["room is kept for hints that are gone"]);

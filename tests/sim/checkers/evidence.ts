@@ -1,10 +1,10 @@
-/** The input of the checkers and their findings. Both are plain data, so that a test can write them by hand. */
+/** Types for the checkers' input and findings. Both are plain data, so that a test can write them by hand. */
 
 import type { ClientOperation } from "./history.ts";
 
-/** The answers of a node about itself and its cluster, limited to the fields that are checked or counted. */
+/** What one node reports about itself and its cluster, limited to the fields that are checked or counted. */
 export interface NodeView {
-  /** The answer to `denamo status`. */
+  /** The output of `denamo status`. */
   readonly status: {
     readonly node: string;
     readonly state: string;
@@ -34,14 +34,14 @@ export interface NodeView {
     readonly connections: { readonly clients: number; readonly peers: number };
     readonly actors: readonly { readonly name: string; readonly waiting: number }[];
   };
-  /** The answer to `denamo cluster-state`. */
+  /** The output of `denamo cluster-state`. */
   readonly state: {
     readonly clusterId: string;
     readonly ring: { readonly epoch: number; readonly checksum: number };
     readonly quorum: { readonly n: number };
     readonly members: readonly { readonly id: string; readonly liveness: string }[];
   };
-  /** The answer to `denamo ring`. `owners` has indexes into `members` for each partition. */
+  /** The output of `denamo ring`. `owners` lists the owners of each partition, as indexes into `members`. */
   readonly ring: {
     readonly epoch: number;
     readonly checksum: number;
@@ -52,13 +52,12 @@ export interface NodeView {
 
 /** One replica's copy of a key: one line of `denamo explain`. */
 export interface ReplicaState {
-  /** The key. */
   readonly key: string;
   /** The id of the replica's node. */
   readonly node: string;
-  /** `found`, `missing`, or the reason why the replica cannot say. */
+  /** `found`, `missing`, or the reason why the replica could not report its copy. */
   readonly answer: string;
-  /** The clock of the object, as `actor:counter` pairs. */
+  /** The version vector of the replica's copy, as `actor:counter` pairs. */
   readonly version: readonly string[];
   /** The siblings, including tombstones. */
   readonly siblings: readonly {
@@ -70,58 +69,64 @@ export interface ReplicaState {
 
 /** The hash tree of one owner of a partition: one line of the `partitions` command. */
 export interface TreeState {
-  /** The id of the owner. */
+  /** The id of the node that owns the partition and reported this tree. */
   readonly node: string;
-  /** The number of the partition. */
   readonly partition: number;
-  /** The number of keys; null if the owner does not know it. */
+  /** The number of keys in the partition, or null if the owner could not report it. */
   readonly keys: number | null;
-  /** The root of the hash tree; null if the owner does not know it. */
+  /** The root hash of the tree, or null if the owner could not report it. */
   readonly digest: string | null;
 }
 
-/** The values of a key that only atomic calls have written, as two ports show them one after the other. */
+/**
+ * The results of reading one key through the native port and through the Redis port, one after the other. Only atomic
+ * calls have written the key.
+ */
 export interface PortViews {
   readonly key: string;
-  /** The values of a plain `get` from all replicas. */
+  /** The values that a plain `get` returned when it read all replicas. */
   readonly native: readonly string[];
-  /** The reply to `GET`: a value, `WRONGTYPE`, or nothing. */
+  /** The reply to the Redis command `GET`: one value, `WRONGTYPE`, or an empty list if the key is absent. */
   readonly redis: readonly string[];
 }
 
-/** The state of the cluster after everything has healed. */
+/** The final state of the cluster, collected after all faults have healed. */
 export interface Ending {
   /**
-   * The hash trees of all owners of all partitions. They are read as soon as the owners agree or the time for it is
-   * over, and before the final reads. Absent if they were not read.
+   * The hash trees of every owner of every partition. The simulator collects them before the final reads, as soon as
+   * the owners agree or its wait for that times out. Absent if they were not collected.
    */
   readonly trees?: readonly TreeState[];
-  /** The keys that only atomic calls have written. */
+  /** What the native port and the Redis port return for each key that only atomic calls have written. */
   readonly ports?: readonly PortViews[];
-  /** The answers of all members. */
+  /** What each member reports about itself and the cluster. */
   readonly nodes: readonly NodeView[];
-  /** All replicas of all keys. */
+  /** Every replica's copy of every key. */
   readonly replicas: readonly ReplicaState[];
 }
 
-/** The input of the checkers. */
+/** Everything that the checkers know about one history: its settings, its calls, and the cluster's final state. */
 export interface Evidence {
   /** The configured number of replicas of a key. */
   readonly n: number;
-  /** The highest number of members at any time; absent if it is the number in the end. */
+  /** The largest number of members that the cluster ever had. Defaults to the final number of members. */
   readonly maxMembers?: number;
   /** Whether one node may have lost data that it had made durable. */
   readonly losses: boolean;
-  /** When the first fault began that may lose data (default 0). Losses excuse no read that ended earlier. */
+  /**
+   * The start time of the first fault that can lose data (default 0). Data loss cannot explain a value that is missing
+   * from a read that ended before this time.
+   */
   readonly firstLossMs?: number;
   /**
-   * Whether the disk of that node may have been replaced by an older copy (default false). Such a node serves the
-   * old data until a member that knows of a later start corrects it. A read with R = 1 may ask only this node.
+   * Whether a node's disk may have been rolled back to an older copy (default false). Such a node serves stale data
+   * until a peer that remembers a later start of the node tells it so. A read with R = 1 may reach only that node, and
+   * may therefore miss acknowledged writes.
    */
   readonly restores?: boolean;
   /**
-   * Whether fallbacks took writes for replicas that were away (default false). Reads must find such writes only
-   * after the hints were delivered.
+   * Whether the cluster uses sloppy quorums, in which fallback nodes accept writes for replicas that are down (default
+   * false). Reads are required to see such writes only after hinted handoff has delivered them.
    */
   readonly sloppy?: boolean;
   /** How much too early or too late a value may expire, because the clocks of the members differ (default 0). */
@@ -129,34 +134,35 @@ export interface Evidence {
   /** Whether the wall clock of a node was wrong at any time (default false). */
   readonly wrongClocks?: boolean;
   /**
-   * An upper limit for how often stores that create versions took a writer id, for all nodes together. A replica
-   * store takes one at each start, and one for each partition that it hands over. A hint store takes one each time
-   * that it has delivered hints.
+   * An upper bound on the number of writer ids (the actors in version vectors) that the stores of all nodes have used.
+   * A replica store takes a new id at each start, and for each partition that it hands off. A hint store takes a new id
+   * each time that it has delivered hints.
    */
   readonly starts: number;
-  /** How many writes were re-sent and then created a version (default 0). Each may leave one retry marker. */
-  readonly resent?: number;
   /**
-   * The number of nodes that were away or slow at times, if nothing else went wrong; absent if something else did.
+   * The number of writes for which a retry created a version (default 0). Each of them may leave one extra entry, a
+   * retry marker, in the key's version vector.
    */
+  readonly resent?: number;
+  /** The number of nodes that were down or slow at some time. Absent if any other kind of fault occurred. */
   readonly faultyNodes?: number;
-  /** The calls of all clients, and the answers. */
+  /** The calls of all clients, with their responses. */
   readonly operations: readonly ClientOperation[];
-  /** The state of the cluster in the end. */
+  /** The final state of the cluster, after all faults have healed. */
   readonly ending: Ending;
 }
 
-/** The number of a sentence of the consistency model. */
+/** The number of one of the five guarantees in `cli/docs/concepts/consistency.md`. */
 export type Sentence = 1 | 2 | 3 | 4 | 5;
 
 /** A finding of a checker: something that must never happen. */
 export interface Violation {
-  /** The kind of the mistake, in a few fixed words. It serves as the name of the finding. */
+  /** A short, fixed phrase that names the kind of violation, such as "an acknowledged write is lost". */
   readonly checker: string;
-  /** The sentence that is broken. Absent if the finding is about the soundness of the cluster. */
+  /** The number of the violated guarantee. Absent if the finding concerns the cluster's general health. */
   readonly sentence?: Sentence;
-  /** The details, for people. */
+  /** A human-readable description of what went wrong. */
   readonly detail: string;
-  /** The key, if the finding is about one. */
+  /** The affected key, if the violation concerns a single key. */
   readonly key?: string;
 }

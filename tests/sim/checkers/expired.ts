@@ -1,4 +1,6 @@
-/** Values that expire during a history: how exact their expiry is, and how long it takes until they are deleted. */
+/**
+ * Helpers for values with a time to live: they bound the error of expiry times, and wait until expired values are gone.
+ */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
@@ -8,13 +10,13 @@ import type { History } from "./history.ts";
 import { keysOf } from "../plans/key_types.ts";
 import type { Plan } from "../plans/plan.ts";
 
-/** Values with a longer time to live do not expire during a history. */
+/** A value whose time to live is at least this long does not expire during a history, so it is not waited for. */
 const LONG_MS = 600_000;
-/** How long to wait until expired values are deleted. An owner tries a failed deletion again after half a minute. */
+/** The longest wait for replicas to delete expired values. It allows for one retry, which comes after 30 seconds. */
 const DELETE_MS = 60_000;
 const POLL_MS = 500;
 
-/** Faults that delay messages. The members tell each other the time in such messages. */
+/** Faults that can delay messages. Members synchronize their time through messages, so these faults add clock error. */
 const HOLDS_BACK: ReadonlySet<FaultKind> = new Set([
   "message-delay",
   "message-loss",
@@ -28,12 +30,12 @@ const HOLDS_BACK: ReadonlySet<FaultKind> = new Set([
   "slow-node",
   "clock-drift",
 ]);
-/** Without such faults, the members agree on the time up to this difference. */
+/** The largest difference between the members' estimates of the time if no fault delays their messages. */
 const MIN_ERROR_MS = 50;
 
 /**
- * How much too early or too late a value may expire. The members tell each other the time. If a message is delayed,
- * the clock of its sender appears to be slow by the delay.
+ * Returns how much too early or too late a value may expire under this plan. Members send each other their time, so a
+ * delayed message makes its sender's clock appear to be behind by the length of the delay.
  */
 export function clockErrorOf({ faults }: Plan): number {
   return MIN_ERROR_MS +
@@ -64,8 +66,9 @@ export async function untilExpired(
 }
 
 /**
- * Whether a replica still holds values of a key although reads show none. Also true if the key cannot be read now,
- * because a replica that finds a damaged record first has to fetch it from the others (1801610072).
+ * Whether a replica still stores values of a key for which reads return nothing. Also true if the key cannot be read at
+ * the moment, because a replica that finds a corrupted record must first fetch it from the other replicas (seed
+ * 1801610072).
  */
 async function isLeft(client: Client, key: string): Promise<boolean> {
   const read = await client.get(key).catch(() => null);

@@ -1,4 +1,4 @@
-/** `untilExpired`, which waits until the replicas have deleted the expired values of a history. */
+/** Tests `untilExpired`, which waits until the replicas have deleted the expired values of a history. */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";

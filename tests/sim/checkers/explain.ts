@@ -9,13 +9,13 @@ export interface ViolationEvidence {
   /** The calls that the violation names. */
   readonly calls: readonly ClientOperation[];
   /**
-   * When the violation was certain: at the end of the last call that it names. If it names none, at the end of the
-   * last call for its key, or of the last call at all.
+   * The time by which the violation had certainly happened: the end of the last call that it names. If it names none,
+   * this is the end of the last call on its key or, failing that, of the last call in the history.
    */
   readonly atMs: number;
 }
 
-/** Find the calls that a violation names. Its text contains them in the format of `describe`. */
+/** Finds the calls that a violation names, by parsing their ids out of its `detail` text (see `describe`). */
 export function evidenceFor(
   { detail, key }: Violation,
   operations: readonly ClientOperation[],
@@ -29,10 +29,12 @@ export function evidenceFor(
   return { calls, atMs: Math.max(0, ...ends) };
 }
 
-/** How many of the last events before a violation are listed. Calls that the violation names are always listed. */
+/**
+ * An explanation lists at most this many events before the violation, plus any earlier calls that the violation names.
+ */
 const MAX = 120;
 
-/** List the faults, and the calls for the violation's key, until the violation was certain. Each has one line. */
+/** Lists the faults and the calls on the affected key up to the time of the violation, one per line. */
 export function leadingTo(
   violation: Violation,
   { faultLog, operations }: Pick<Report, "faultLog" | "operations">,
@@ -53,7 +55,7 @@ export function leadingTo(
   return before.filter(({ isCited }, index) => isCited || index >= last).map(({ line }) => line);
 }
 
-/** Describe a history that failed, for people: the violations, and the events that led to the first one. */
+/** Returns a human-readable report of a failed history: its violations, and the events that led to the first one. */
 export function explainRun(report: Report): string {
   const { plan, violations, trace } = report;
   return [

@@ -1,4 +1,4 @@
-/** The report of a violation lists the calls and the faults that led to it. */
+/** Tests that the report of a violation lists the calls and the faults that led to it. */
 
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { Violation } from "./checkers.ts";
@@ -7,7 +7,7 @@ import { planOf } from "../plans/plan.ts";
 import type { Report } from "../simulate.ts";
 import { explainRun } from "./explain.ts";
 
-/** A call that takes 5 ms. */
+/** Returns a successful read that takes 5 ms. */
 function call(id: number, startMs: number, key: string): ClientOperation {
   return {
     ...{ id, client: "c0", kind: "get", key, value: null, context: null, asked: 0 },
@@ -16,11 +16,11 @@ function call(id: number, startMs: number, key: string): ClientOperation {
   };
 }
 
-/** There is a call every 10 ms, for two keys in turn, and a fault every second. */
+/** The test history has a call every 10 ms, alternating between two keys, and a fault every second. */
 const operations = Array.from({ length: 1_000 }, (_, id) => call(id, id * 10, `key${id % 2}`));
 const faultLog = Array.from({ length: 10 }, (_, n) => ({ atMs: n * 1_000, nodes: [0], what: `fault ${n}` }));
 
-/** The lines of a report that lead to a violation, without its first two lines and its last one. */
+/** Returns the report's list of events before a violation, without the two heading lines and the closing line. */
 function leadingTo(violation: Violation): string[] {
   const report: Partial<Report> = {
     plan: planOf(1),

@@ -1,6 +1,6 @@
 /**
- * A history records what clients asked and what they were told, and nothing else. The checkers judge histories,
- * because denamo's promises are promises to clients.
+ * A history records the requests of all clients and the responses that they received. The checkers examine histories
+ * rather than the internals of the nodes, because denamo's guarantees are about what clients observe.
  */
 
 import { STEPS, type StepVerb } from "./redis_model.ts";
@@ -11,12 +11,12 @@ export type CallOutcome =
   | "ok"
   /** The call certainly changed nothing (`definite: true`). */
   | "failed"
-  /** The call may have happened, or may happen later, or may never happen. */
+  /** The call is in doubt: it may have taken effect, may take effect later, or may never take effect. */
   | "unknown"
   /** The call has not ended. */
   | "open";
 
-/** The atomic calls: commands of the Redis port in capitals (SETNX is `SET … NX`), and calls of the native client. */
+/** The names of the atomic calls: Redis commands in capitals (SETNX is `SET … NX`), and native client methods. */
 export const ATOMIC_VERBS = [
   ...["GET", "SET", "DEL", "SETNX", "GETSET", "APPEND", "INCR", "PEXPIRE", "PERSIST"] as const,
   ...["get", "compareAndSet", "increment"] as const,
@@ -26,18 +26,24 @@ export const ATOMIC_VERBS = [
 /** One of {@link ATOMIC_VERBS}. */
 export type AtomicVerb = (typeof ATOMIC_VERBS)[number];
 
-/** The reply of a compare-and-set or a WATCH that has written. Otherwise the former replies with the value. */
+/**
+ * The reply that is recorded when a compare-and-set or a WATCH transaction has written its value. A refused
+ * compare-and-set replies with the key's current value instead.
+ */
 export const WRITTEN = "written";
 
-/** What a Redis client knows about a command that got no answer. */
+/** What a Redis client knows about a command that it sent but that got no response. */
 export interface Unanswered {
-  /** The index of the node. */
+  /** The index of the node to which the command was sent. */
   readonly node: number;
-  /** The time from the sending to the end of the call. */
+  /** How long the client waited for a response after it had sent the command. */
   readonly waitedMs: number;
-  /** Whether the client gave up, the node closed the connection in an orderly way, or the connection broke. */
+  /** How the wait ended: the client gave up on a silent node, the node closed the connection, or it was reset. */
   readonly end: "silent" | "closed" | "reset";
-  /** Whether a command had succeeded on this connection. If so, the node has had a majority since it was opened. */
+  /**
+   * Whether an earlier command had succeeded on this connection. If so, the node was in contact with a majority of the
+   * cluster at some time after the connection was opened.
+   */
   readonly hasServed: boolean;
 }
 
@@ -50,88 +56,109 @@ export interface ListQuery {
   readonly limit?: number;
 }
 
-/** One key of a listing. */
+/** One entry in the result of a `list` call: a key and its values. */
 export type ListedEntry = Pick<ClientOperation, "key" | "values" | "losers">;
 
-/** One call of one client. Times are true simulated milliseconds. */
+/** One call of one client. Times are in milliseconds on the simulator's true clock, which no fault affects. */
 export interface ClientOperation {
   /** The index of the call in the history. */
   readonly id: number;
   /** The name of the client. */
   readonly client: string;
   /**
-   * The kind of call. `list` lists the keys of a tag, and `expire` changes when a value expires. Both are neither
-   * reads nor writes of a single key. `atomic` is any call for a key that must be linearizable; `values` is its reply.
+   * The kind of call. `list` lists the keys that have a tag, and `expire` changes a value's time to live; neither
+   * counts as a read or a write of a single key. `atomic` is any call on a key that must be linearizable, and `values`
+   * then holds its reply.
    */
   readonly kind: "get" | "put" | "del" | "list" | "expire" | "atomic";
-  /** Which atomic call this is. On a `shared` key, its `kind` is that of the plain call with the same effect. */
+  /**
+   * The name of the atomic call; absent for a plain call. On a `shared` key, which gets both atomic and plain writes,
+   * `kind` names the plain call that has the same effect.
+   */
   readonly verb?: AtomicVerb;
   /**
-   * For a compare-and-set: the values with which it may write. Null stands for an absent key. For WATCH:
-   * the replies to the reads between WATCH and MULTI.
+   * For a compare-and-set: the key must hold one of these values for the write to happen (null means that the key is
+   * absent). For WATCH: the replies to the reads that the client made between WATCH and MULTI.
    */
   expected?: readonly (string | null)[];
   /** The key, or the tag of a listing. */
   readonly key: string;
-  /** The value that was put; null for other calls. All puts of a history have different values. */
+  /** The value that the call writes, or null if it writes none. No two puts of a history write the same value. */
   readonly value: string | null;
-  /** Whether the value was added to a counter, or appended. */
+  /** Whether the call increments a counter by `value` or appends `value`, instead of replacing the key's value. */
   readonly adds?: boolean;
-  /** The id of the read whose context was sent along; null if there was none. */
+  /** The id of the earlier read whose causal context was sent with this write; null if no context was sent. */
   readonly context: number | null;
   /**
-   * How many replicas the coordinator asked before the write. The write then replaces everything that they know.
-   * `set` does this, and `delete` without a context. 0 for every other call.
+   * For `set`, and for `delete` without a context: how many replicas the coordinator read before writing. The write
+   * replaces every version that those replicas hold. For all other calls this is 0.
    */
   readonly asked: number;
-  /** Whether fallbacks may count; absent: the cluster's default. */
+  /**
+   * Whether the call allowed a sloppy quorum, which counts fallback nodes. If absent, the cluster's default applies.
+   */
   readonly sloppy?: boolean;
-  /** Whether the result said `sloppy`. Absent if the caller got no result, as for the read of an update that failed. */
+  /**
+   * Whether the call's result had `sloppy: true`. Absent if the client never saw a result, as for the read inside an
+   * `update` that failed.
+   */
   saidSloppy?: boolean | undefined;
   /**
    * The time to live of the value, in milliseconds. "kept": the value expires when the values that it replaces
    * would have expired. Absent: it never expires.
    */
   readonly ttlMs?: number | "kept";
-  /** Whether a read used the Redis port, which shows no siblings. */
+  /** Whether this read went through the Redis port, which returns a single value and never shows siblings. */
   readonly showsOne?: boolean;
-  /** Whether the context is damaged or belongs to another key. Such a write must be refused. */
+  /** Whether the write's context is corrupted or belongs to another key. The cluster must refuse such a write. */
   readonly hasBadContext?: boolean;
   /** R or W: how many replicas had to answer or acknowledge. */
   readonly quorum: number;
-  /** The timeout of the call. */
   readonly timeoutMs: number;
-  /** When the call began. */
   readonly startMs: number;
-  /** When the call ended; Infinity while it has not. */
+  /** When the call ended, or Infinity while it is still in flight. */
   endMs: number;
-  /** How the call ended. */
   outcome: CallOutcome;
   /** The values that a read returned. For a listing: the keys of its entries. */
   values: readonly string[];
-  /** For a native read of a counter: those of `values` that are not the winner, and that Redis does not show. */
+  /**
+   * For a read of a counter through the native client: the siblings among `values` that lost to the winning value.
+   * Redis clients do not see these siblings.
+   */
   losers?: readonly string[];
-  /** The options of a listing. */
+  /** For a `list` call: the options that the client passed. */
   readonly query?: ListQuery;
-  /** For a listing that was given a cursor: the last key and the start of the listing that it continues. */
+  /** For a `list` call that continues from a cursor: the last key and the start time of the previous call. */
   readonly earlier?: { readonly lastKey: string; readonly startMs: number };
-  /** The entries of a listing that has succeeded. */
+  /** For a successful `list` call: the entries that it returned. */
   entries?: readonly ListedEntry[];
-  /** The cursor that a listing offered in the end. */
+  /** For a `list` call: the cursor that it returned, from which a later call can continue. */
   cursor?: string | undefined;
-  /** The error message, for people; null if there was none. */
+  /** The human-readable error message, or null if there was no error. */
   error: string | null;
-  /** Whether the call asked all replicas after everything had healed. */
+  /** Whether this is one of the final calls, which go to all replicas after every fault has healed. */
   readonly isFinal: boolean;
-  /** Whether the write was re-sent, and took effect twice (`resent.ts`). A read may then have seen only one version. */
+  /**
+   * Whether the write was retried and created two versions (see `resent.ts`). A read may then have seen only one of the
+   * two.
+   */
   isTwice?: boolean;
-  /** From this time on, a write with W = 1 is durable on disks that lose no data (`copies.ts`). Default: never. */
+  /**
+   * For a write with W = 1: the time from which it must survive data loss, because it is durable on disks that no fault
+   * will damage (see `copies.ts`). If absent, that time never comes.
+   */
   safeMs?: number;
-  /** Present if a Redis command was sent and got no answer. */
+  /** Present only if the call is a Redis command that was sent but got no response. */
   unanswered?: Unanswered;
-  /** Until when such a command may still run, even over later writes (`unanswered.ts`). */
+  /**
+   * For a Redis command that got no response: the latest time at which it may still take effect, even overwriting later
+   * writes (see `unanswered.ts`).
+   */
   lateUntilMs?: number;
-  /** Why the client made this call, if it was not planned. */
+  /**
+   * Set if the call was not in the plan: the client either resent an unanswered command ("sent again"), or tried to
+   * undo a write whose outcome was unknown ("taken back").
+   */
   reaction?: "sent again" | "taken back";
 }
 
@@ -165,7 +192,10 @@ export class History {
   readonly #now: () => number;
   readonly #onSuccess: (operation: ClientOperation) => void;
 
-  /** @param now returns the true time @param onSuccess called with every operation that succeeds, when it does */
+  /**
+   * @param now returns the simulator's true time
+   * @param onSuccess called with each operation at the moment when it succeeds
+   */
   constructor(now: () => number, onSuccess: (operation: ClientOperation) => void = () => {}) {
     this.#now = now;
     this.#onSuccess = onSuccess;
@@ -210,12 +240,15 @@ export class History {
   }
 }
 
-/** Sentence 5: a write undoes no write that begins at this time or later. */
+/**
+ * Returns the time from which this write can no longer undo newer writes. By guarantee 5, every write that begins at
+ * this time or later is safe from it, even if its own outcome is unknown.
+ */
 export function harmlessFromMs({ endMs, lateUntilMs = endMs }: ClientOperation): number {
   return Math.max(endMs, lateUntilMs);
 }
 
-/** Describe an operation on one line, for people. */
+/** Describes an operation in one human-readable line. */
 export function describe(operation: ClientOperation): string {
   const { id, client, kind, verb, key, value, adds, startMs, endMs, outcome, values, error } = operation;
   const what = `${verb ?? kind} ${key}${value === null ? "" : ` ${adds ? "+=" : "="} ${brief(value)}`}`;
@@ -226,7 +259,7 @@ export function describe(operation: ClientOperation): string {
   } -> ${result}`;
 }
 
-/** The options of a call, in brackets. */
+/** Formats the options of a call in parentheses, or returns an empty string if it has none. */
 function termsOf(operation: ClientOperation): string {
   const { context, asked, sloppy, saidSloppy, ttlMs, hasBadContext, query, earlier } = operation;
   const terms = [
@@ -242,7 +275,10 @@ function termsOf(operation: ClientOperation): string {
 
 const BRIEF_LENGTH = 24;
 
-/** Shorten a large value. Large values differ in their first characters, and appended values in their last. */
+/**
+ * Abbreviates a long value for display, keeping the part that identifies it: the end of a value that was built by
+ * appends, and the beginning of any other.
+ */
 export function brief(value: string): string {
   if (value.length > BRIEF_LENGTH && value.includes("+v")) {
     return `…${value.slice(-BRIEF_LENGTH)} (${value.length})`;

@@ -1,86 +1,85 @@
 /**
- * Computes which writes of one key a read must have known, and which it may have known.
+ * Computes which writes of one key a read must have observed, and which it may have observed. A read has observed a
+ * write if the causal context that it returned covers the write, even if it did not return the write's value.
  *
- * A version is opaque to clients. A checker that decoded versions would trust the code that it has to judge. So
- * this module uses only what clients asked and what they were told. From that it computes a lower and an upper
- * bound for the writes that the context of a read covers. Contexts give the writes a partial order: a write with
- * the context of a read replaced everything that the read covers, and everything that those writes had replaced.
+ * Contexts are opaque to clients, and a checker that decoded them would have to trust the code under test. This module
+ * therefore uses only the clients' requests and responses. From those it computes a lower and an upper bound on the
+ * writes that a read's context covers. Contexts order the writes partially: a write that carries a read's context
+ * replaces every write that the context covers, and everything that those writes had replaced.
  *
- * - `atLeast(read)`, the lower bound: the writes that the read showed and that took effect only once, the writes that
- *   it must have known ({@link KeyHistory.known}), and everything that all these had replaced.
- * - `atMost(read)`, the upper bound: the writes that the read showed, all deletes that may have happened by
- *   then (a tombstone is not shown), all values that may have expired by then, and everything that all these
+ * - `atLeast(read)`, the lower bound, contains the writes that the read returned and that took effect only once, the
+ *   writes that it must have observed ({@link KeyHistory.known}), and everything that these writes had replaced.
+ * - `atMost(read)`, the upper bound, contains the writes that the read returned, all deletes that may have happened by
+ *   then (reads do not return tombstones), all values that may have expired by then, and everything that these writes
  *   may have replaced.
  *
- * If a read shows a value that was replaced according to `atLeast`, an old value has come back. If a read does not
- * show a write, and even `atMost` cannot explain why, the write is lost.
+ * If a read returns a value that was replaced according to `atLeast`, an old value has been resurrected. If a write
+ * that the read must have observed is not even in `atMost`, the write was lost.
  *
- * On a `shared` key, atomic changes meet plain writes. A change must not destroy a value of `put` that its caller never
- * saw: an append keeps the value as a part of its own, and a compare-and-set replaces only what its context covers. A
- * plain write must not remove a change that began after it had ended, even if it has failed.
+ * A `shared` key gets both atomic and plain writes. An atomic write must not destroy a `put` value that its caller
+ * never saw: an append keeps that value as a part of its result, and a compare-and-set replaces only what its context
+ * covers. A plain write, even a failed one, must not remove an atomic write that began after it had ended.
  */
 
 import { type ClientOperation, harmlessFromMs } from "./history.ts";
 import { type KeyType, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 
-/**
- * A set of writes of one key, with one bit for each write. This makes unions fast, and most of the work is unions.
- */
+/** A set of writes to one key, stored as a bitset because most of the work here is computing unions. */
 export type Writes = bigint;
 
 /** How long after the client's deadline a coordinator may still work on a write. */
 const LATE_MS = 2_000;
 
-/** Without faults of clocks, the write time of a version differs from the true time by less than this. */
+/** Unless a clock fault is injected, a version's timestamp differs from the true time by less than this. */
 const WRITE_TIME_ERROR_MS = 50;
 
-/** A change that is made within this time after a `set` that it has missed counts as having come before it. */
+/** If an increment misses a `set` and begins within this time after it, the `set` may be ordered last and win. */
 const RACE_MS = 1_000;
 
 /** The empty set. */
 export const NONE: Writes = 0n;
 
-/** Properties of the history that decide what its operations were promised. */
+/** The settings and faults of a history that determine which guarantees apply to its operations. */
 export type Guarantees =
   & Pick<Evidence, "n" | "losses" | "firstLossMs" | "restores" | "sloppy" | "clockErrorMs" | "wrongClocks">
   & {
-    /** Whether to make no allowance for writes that took effect twice. */
+    /** If true, a retried write that took effect twice is checked as strictly as any other write. */
     readonly strict?: boolean;
   };
 
-/** The operations of one key. */
+/** The reads and writes of one key, and what can be inferred from them about each read's correct result. */
 export class KeyHistory {
-  /** The reads that were answered, in the order in which they began. */
+  /** The successful reads, in the order in which they began. */
   readonly reads: readonly ClientOperation[];
-  /** All writes, also those that failed. */
+  /** All puts and deletes, including those that failed. */
   readonly writes: readonly ClientOperation[];
-  /** The type of the key. */
+  /** The key's type, such as `counter`. Undefined for a key that gets only `put`, `get` and `delete`. */
   readonly type: KeyType | undefined;
   readonly #terms: Guarantees;
   /** The writes that took effect at most once. */
   readonly #once: Writes;
-  /** The calls that may have changed when a value expires. */
+  /** The `expire` calls that may have changed the key's time to live. */
   readonly #changes: readonly ClientOperation[];
-  /** The index into `writes` of the write with this value. */
+  /** Maps each written value to the index of its write in `writes`. */
   readonly #byValue = new Map<string, number>();
-  /** The answered reads, by id. */
+  /** The successful reads by id, for looking up the read whose context a write used. */
   readonly #causes = new Map<number, ClientOperation>();
-  /** For a write that replaces whatever is there: the read that its coordinator made first. */
+  /** Maps each overwrite (`set`, or `delete` without a context) to the read that its coordinator made first. */
   readonly #questions = new Map<ClientOperation, ClientOperation>();
   readonly #known = new Map<ClientOperation, Writes>();
   readonly #stale = new Map<ClientOperation, Writes>();
   /**
-   * The expiry that each write has set. An updated value depends on all values that the update read. Without
-   * this memory the computation would take exponential time.
+   * Caches the expiry time that each write set. An update that keeps its time to live depends on all the values that it
+   * read, so the computation would take exponential time without this cache.
    */
   readonly #expires = new Map<ClientOperation, Expiry>();
   readonly #atLeast = new Map<ClientOperation, Writes>();
   readonly #atMost = new Map<ClientOperation, Writes>();
 
   /**
-   * @param operations all operations of one key @param terms the highest N that applied, and what may
-   * have been lost
+   * @param operations all operations on one key
+   * @param terms the largest replication factor N that applied, and the faults that weaken the guarantees
    */
   constructor(operations: readonly ClientOperation[], terms: Guarantees) {
     this.#terms = terms;
@@ -97,17 +96,17 @@ export class KeyHistory {
     }
   }
 
-  /** The write that put this value. */
+  /** Returns the write that stored this value, or undefined if no client wrote it. */
   writeOf(value: string): ClientOperation | undefined {
     return this.writes[this.#byValue.get(value) ?? -1];
   }
 
-  /** The writes of a set, as a list. */
+  /** Converts a bitset of writes into a list of operations. */
   listed(set: Writes): ClientOperation[] {
     return this.writes.filter((_, index) => (set & bit(index)) !== NONE);
   }
 
-  /** The writes whose values a read shows. */
+  /** Returns the writes whose values the read returned. */
   shown({ values }: ClientOperation): Writes {
     let shown = NONE;
     for (const value of values) {
@@ -118,13 +117,14 @@ export class KeyHistory {
   }
 
   /**
-   * The writes that a read must have known, whether it shows them or not. Such a write was acknowledged before the
-   * read began. At least one of the W replicas that acknowledged it is among the R replicas that answered the read
-   * (W + R > N). And the loss of one disk cannot undo it.
+   * Returns the writes that a read must have observed, whether or not it returned their values. A write qualifies if it
+   * was acknowledged before the read began, the two quorums overlap (W + R > N), and the loss of one disk cannot have
+   * destroyed it.
    *
-   * A write that was seen but never acknowledged is not certain: perhaps only one replica had it, and lost it in a
-   * power cut. If the write or the read said `sloppy`, fallbacks may have counted towards W or R. Then only reads
-   * after healing must know the write, because all hints have been delivered by then.
+   * A write that was never acknowledged does not qualify, even if an earlier read returned it: it may have reached only
+   * one replica, which then lost it in a power cut. If the write or the read used a sloppy quorum, fallback nodes may
+   * have counted towards W or R. In that case only the final reads must observe the write, because all hints have been
+   * delivered by then.
    */
   known(read: ClientOperation): Writes {
     return memoized(this.#known, read, () => {
@@ -142,25 +142,31 @@ export class KeyHistory {
     });
   }
 
-  /** How many replicas have acknowledged a write that has succeeded. */
+  /** The minimum number of replicas that acknowledged a successful write: W, or a majority for an atomic call. */
   #acknowledgements({ verb, quorum }: ClientOperation): number {
     const { n } = this.#terms;
     return verb === undefined ? Math.min(quorum, n) : (n >> 1) + 1;
   }
 
-  /** Whether, at this time, each copy of an acknowledged write may be on a lost disk or behind a hole. */
+  /**
+   * Whether a disk fault may have destroyed an acknowledged write by `atMs`. This is possible only if a single replica
+   * acknowledged the write, and it had not yet reached the disks that lose no data.
+   */
   #mayBeLost(write: ClientOperation, atMs: number): boolean {
     return this.#terms.losses && this.#acknowledgements(write) < 2 && atMs <= (write.safeMs ?? Infinity);
   }
 
-  /** Only its result excuses a call that has succeeded. Nothing excuses a strict call. */
+  /**
+   * Whether a call may have used a sloppy quorum. That requires that sloppy quorums were enabled for the call, and that
+   * its result, if it got one, reported `sloppy: true`.
+   */
   #isSloppy({ sloppy, saidSloppy = true }: ClientOperation): boolean {
     return saidSloppy && (sloppy ?? this.#terms.sloppy ?? false);
   }
 
   /**
-   * The earliest and the latest time at which the value of a write may expire. The latest acknowledged change of its
-   * time to live decides. `readMs`: the bounds need to hold only for reads that begin at this time or later.
+   * Returns the earliest and the latest time at which a write's value may expire. The last acknowledged change to its
+   * time to live takes precedence. The bounds need to hold only for reads that begin at `readMs` or later.
    */
   expires(write: ClientOperation, readMs = -Infinity): Expiry {
     if (write.adds) return this.#expiresWithValue(write, readMs);
@@ -169,8 +175,9 @@ export class KeyHistory {
     const isSure = (call: ClientOperation) =>
       call.outcome === "ok" && !this.#mayBeLost(call, call.endMs) && !this.#isSloppy(call);
     const sure = isSure(write) ? changes.filter(isSure) : [];
-    // An acknowledged change has found a value. It was this value if the old time had not come yet, or if the key had
-    // no other value. The second reason needs no clock, so it also holds while a node is paused or cut off.
+    // An acknowledged `expire` call changed the time to live of some value. That was this write's value if the value
+    // cannot have expired yet, or if the key had no other value. The second condition does not depend on clocks, so it
+    // also holds while a node is paused or partitioned from the others.
     const aloneUntilMs = Math.min(readMs, this.#nextValueMs(write));
     const isReplaced = (call: ClientOperation) => {
       const untilMs = Math.max(this.#ownExpiry(call)[0], aloneUntilMs);
@@ -183,7 +190,7 @@ export class KeyHistory {
     ];
   }
 
-  /** The earliest time from which the key may have a value that `write` has not replaced, besides its own. */
+  /** The start of the earliest other put that `write` did not replace. Until then, the key has no competing value. */
   #nextValueMs(write: ClientOperation): number {
     const others = this.#where((other) =>
       other !== write && other.kind === "put" && other.outcome !== "failed"
@@ -191,7 +198,10 @@ export class KeyHistory {
     return Math.min(Infinity, ...this.listed(others & ~this.replacedBy(write)).map(({ startMs }) => startMs));
   }
 
-  /** An increment is gone when the value expires to which it was added. Which value that is can be unknown. */
+  /**
+   * Returns the expiry bounds of an increment, which disappears together with the value that it was added to. That
+   * value may be unknown, so the bounds cover every candidate.
+   */
   #expiresWithValue({ startMs }: ClientOperation, readMs: number): Expiry {
     const values = this.writes.filter(({ adds, outcome }) => !adds && outcome !== "failed");
     const expiries = values.map((write) => this.expires(write, readMs)).filter(([, latest]) =>
@@ -200,7 +210,7 @@ export class KeyHistory {
     return [Math.min(Infinity, ...expiries.map(([earliest]) => earliest)), Infinity];
   }
 
-  /** When a value expires if no later call has changed it. Or, for such a call: when the value expires after it. */
+  /** Returns the expiry bounds that this write or `expire` call sets by itself, ignoring any later `expire` calls. */
   #ownExpiry(write: ClientOperation): Expiry {
     const expiry = this.#expires.get(write) ?? this.#expirySetBy(write);
     this.#expires.set(write, expiry);
@@ -225,7 +235,10 @@ export class KeyHistory {
     return [startMs + ttlMs - clockErrorMs, latestMs(write) + ttlMs + clockErrorMs];
   }
 
-  /** The writes that were replaced by writes that a read shows or must have known. */
+  /**
+   * Returns the writes that a read must not return, because a write that it returned or must have observed has replaced
+   * them.
+   */
   stale(read: ClientOperation): Writes {
     return memoized(
       this.#stale,
@@ -237,8 +250,9 @@ export class KeyHistory {
   }
 
   /**
-   * The values that a change may have carried into a new version, which a concurrent plain write does not replace. A
-   * read is no such change. On a counter, the change must have missed a set or delete, and must have lost to it.
+   * Returns the values that may outlive a plain write that replaced them, because a concurrent increment, append or
+   * `expire` call copied them into a new version. On a counter, that call must have raced with a `set` or `delete`, and
+   * the copied value may survive only as a losing sibling.
    */
   #carried(read: ClientOperation): Writes {
     if (this.type !== "shared" && this.type !== "counter") return NONE;
@@ -258,7 +272,10 @@ export class KeyHistory {
       : carried & this.shown({ ...read, values: read.losers ?? [] });
   }
 
-  /** The plain values that a refused compare-and-set may have written again while it missed a plain write. */
+  /**
+   * Returns the values of plain writes that an unsuccessful compare-and-set may have stored again as a new version.
+   * Such a value can outlive a concurrent plain write that the compare-and-set did not see.
+   */
   #rewritten(read: ClientOperation): Writes {
     const plain = this.writes.filter(({ verb, outcome }) => verb === undefined && outcome !== "failed");
     const swaps = this.writes.filter((swap) =>
@@ -272,8 +289,9 @@ export class KeyHistory {
   }
 
   /**
-   * The values of a shared key that may stay although a context has covered them. A compare-and-set leaves a value that
-   * no majority has. A sloppy write leaves the value of a compare-and-set that a linearizable read has written again.
+   * Returns the values of a `shared` key that may remain as siblings although a later write's context covered them. A
+   * compare-and-set does not remove a value that has not reached a majority of the replicas. A sloppy write does not
+   * remove the value of a compare-and-set if a linearizable read has stored that value again as a new version.
    */
   #leftBeside(read: ClientOperation): Writes {
     if (this.type !== "shared") return NONE;
@@ -285,15 +303,16 @@ export class KeyHistory {
   }
 
   /**
-   * The writes that the context of a read certainly covers.
+   * Returns the writes that a read's context certainly covers.
    *
-   * This is the only allowance for a re-sent write: if it took effect twice, a read may have shown the first version,
-   * and its context does not cover the second. The allowance ends for every read that must have known the write.
+   * A retried write that took effect twice does not count merely because the read returned its value: the read may have
+   * seen only the first version, and its context would not cover the second. Such a write still counts if the read must
+   * have observed it. The checkers make no other exception for retried writes here.
    */
   readonly atLeast = (read: ClientOperation): Writes =>
     memoized(this.#atLeast, read, () => this.shown(read) & this.#once | this.known(read) | this.stale(read));
 
-  /** The writes that the context of a read may cover. */
+  /** Returns the writes that a read's context may cover: the upper bound that corresponds to {@link atLeast}. */
   readonly atMost = (read: ClientOperation): Writes =>
     memoized(this.#atMost, read, () => {
       if (read.asked > 0) return this.#before(read);
@@ -311,9 +330,10 @@ export class KeyHistory {
     });
 
   /**
-   * The values of `set` that a read does not show because another one may be younger. Redis shows only the youngest, or
-   * none if that one is `gone`, and the next change removes the others. An earlier write can be the younger one only by
-   * a wrong clock. No clock decides on a string, because only atomic calls write it.
+   * Returns the `set` values that a read may omit because a competing write may have a later timestamp (last write
+   * wins). Redis returns only the newest value, or nothing if that value is in `gone` (deleted or expired), and the
+   * next atomic write removes the others. An earlier write can have the later timestamp only through clock error.
+   * Clocks do not matter for a `string` key, because only atomic calls write it.
    */
   #outshone(read: ClientOperation, gone: Writes): Writes {
     if (this.type !== "counter" && this.type !== "string" && this.type !== "shared") return NONE;
@@ -331,8 +351,9 @@ export class KeyHistory {
   }
 
   /**
-   * The increments that a Redis client may not see. A set or delete that was in doubt, sloppy or written to a minority
-   * can arrive after later increments have missed it. It then wins, and only native reads show them as a sibling.
+   * Returns the increments that a Redis read of a counter may omit. A `set` or `delete` that did not reach a majority
+   * (it was in doubt, was sloppy, or had a small W) can arrive after later increments that did not see it. It then
+   * wins, and the increments survive only as a sibling, which native reads return but Redis reads do not.
    */
   #superseded(read: ClientOperation, gone: Writes): Writes {
     if (this.type !== "counter" || !read.showsOne) return NONE;
@@ -341,7 +362,7 @@ export class KeyHistory {
     return this.listed(bases).some((write) => this.#mayBeLate(write)) ? adds : NONE;
   }
 
-  /** Whether a majority of the owners may lack a write when its call has ended. */
+  /** Whether a write may reach a majority of the key's owners only after its call has ended. */
   #mayBeLate(write: ClientOperation): boolean {
     if (write.outcome !== "ok") return write.outcome !== "failed";
     return this.#isSloppy(write) || 2 * write.quorum <= this.#terms.n;
@@ -354,24 +375,25 @@ export class KeyHistory {
   }
 
   /**
-   * The read whose context the write used. If the coordinator asked the replicas what there is, this is the
-   * coordinator's own read.
+   * Returns the read whose context the write used. For an overwrite (`set`, or `delete` without a context), this is a
+   * synthetic operation that stands for the read which the coordinator makes before writing.
    */
   #causeOf(write: ClientOperation): ClientOperation | undefined {
     if (write.asked === 0) return this.#causes.get(write.context ?? -1);
     const known = this.#questions.get(write);
     if (known !== undefined) return known;
     const question = { ...write, kind: "get" as const, quorum: write.asked, isFinal: false };
-    // The result speaks only for the last attempt, and a read may show the version of an earlier one.
+    // The result's `sloppy` flag describes only the last attempt, but a read may return an earlier attempt's version.
     if (write.isTwice) question.saidSloppy = undefined;
     this.#questions.set(write, question);
     return question;
   }
 
   /**
-   * All writes that a write may have replaced if its coordinator asked the replicas what there is. These are all
-   * writes that began before it ended, even if it has failed. If a change or another overwrite can miss the write,
-   * the cluster's clock says which of them came first. The loser takes along what it has replaced.
+   * Returns all writes that an overwrite (`set`, or `delete` without a context) may have replaced. These include every
+   * write that began before the overwrite ended, even if the overwrite failed. If a later atomic write or overwrite may
+   * not have seen this one, their timestamps decide the order, so clock error extends that period. When an overwrite
+   * loses, the writes that it had replaced disappear with it.
    */
   #before(write: ClientOperation): Writes {
     const index = this.writes.findIndex(({ id }) => id === write.id);
@@ -396,8 +418,8 @@ export class KeyHistory {
   }
 
   /**
-   * Returns an overwrite that a read must have known, and that is certainly later than `set`, even if that one has
-   * failed or was sloppy. It does not count if a write of another kind may have replaced it before `set` arrived.
+   * Finds an overwrite that the read must have observed and that is certainly later than `set`, even if `set` failed or
+   * was sloppy. An overwrite does not count if a write of another kind may have replaced it before `set` arrived.
    */
   findLaterOverwrite(read: ClientOperation, set: ClientOperation): ClientOperation | undefined {
     const others = this.#where(({ asked, outcome, startMs }) =>
@@ -409,7 +431,7 @@ export class KeyHistory {
     );
   }
 
-  /** The writes that the writes of a set replaced. `coverage` returns what the context of a read covers. */
+  /** Returns everything that the writes in `set` replaced. `coverage` gives the writes that a read's context covers. */
   #replaced(set: Writes, coverage: (read: ClientOperation) => Writes): Writes {
     let replaced = NONE;
     for (const write of this.listed(set)) {
@@ -419,7 +441,7 @@ export class KeyHistory {
     return replaced;
   }
 
-  /** The writes that satisfy the predicate. It also gets each write as a set. */
+  /** Returns the writes that satisfy the predicate. The predicate's second argument is the write's own bit. */
   #where(isIn: (write: ClientOperation, own: Writes) => boolean): Writes {
     let set = NONE;
     for (const [index, write] of this.writes.entries()) if (isIn(write, bit(index))) set |= bit(index);
@@ -427,7 +449,11 @@ export class KeyHistory {
   }
 }
 
-/** The latest time at which a write may happen. Overwrites and atomic calls fail only when their lease has ended. */
+/**
+ * Returns the latest time at which a write may take effect. Overwrites and atomic calls carry a lease (a time limit for
+ * creating their version), and report a failure only after it has expired. Any other unsuccessful write may still take
+ * effect for a while after its timeout.
+ */
 function latestMs(write: ClientOperation): number {
   const { outcome, startMs, timeoutMs, asked, adds, verb, kind } = write;
   const hasLease = asked > 0 || adds || verb !== undefined || kind === "expire";
@@ -446,8 +472,8 @@ function bit(index: number): Writes {
 }
 
 /**
- * Returns a remembered result, or computes it. A write begins after the read whose context it uses, so no result
- * depends on itself. If a faulty history has such a cycle, the result is taken as empty within it.
+ * Returns the cached result for a read, or computes and caches it. A write begins after the read whose context it uses,
+ * so no result should depend on itself. If a faulty history has such a cycle, the recursive call gets the empty set.
  */
 function memoized(memo: Map<ClientOperation, Writes>, read: ClientOperation, work: () => Writes): Writes {
   const known = memo.get(read);

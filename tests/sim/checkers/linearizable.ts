@@ -2,20 +2,21 @@
  * Checks that the atomic calls of each key are linearizable (Herlihy and Wing, 1990): some order of the calls explains
  * all replies, and a call that ended before another one began comes first in that order.
  *
- * The search is that of Wing and Gong (1993), and remembers the states that it has tried (Lowe, 2017). A call in doubt
- * takes effect once or never, at any time after its start. Each such call would double the work, so:
+ * The search for that order follows Wing and Gong (1993), and caches the states that it has tried (Lowe, 2017). A call
+ * in doubt (one whose outcome is unknown) takes effect once or never, at any time after its start. Each such call would
+ * double the work, so the search uses two shortcuts:
  *
- * - If a reply shows its value, the call has happened, and it ended before that reply.
- * - Otherwise its value does not matter, only its size. Such calls of the same verb are interchangeable, so the search
+ * - If some reply contains the value of a call in doubt, that call must have taken effect before the reply.
+ * - Otherwise only the size of its value matters. Such calls with the same command are interchangeable, so the search
  *   tries only the earliest unused one.
  *
- * Users expect more than that, and denamo promises it. So the order must also keep two rules:
+ * denamo promises more than linearizability, because users expect more. The order must also obey two rules:
  *
- * - A call in doubt does not come after an acknowledged write that began when the call had already failed, even if
- *   that write has found nothing to do.
- * - A value stays gone once a call has found it expired.
+ * - A call in doubt cannot take effect after an acknowledged write that began when the call had already failed, even if
+ *   that write changed nothing.
+ * - Once a call has found a value expired, the value never reappears.
  *
- * Expiry has one allowance: the members know the time only up to `clockErrorMs`.
+ * A value may expire up to `clockErrorMs` early or late, because the members' clocks are not exact.
  */
 
 import { originsOf } from "../plans/key_types.ts";
@@ -41,7 +42,7 @@ interface Held {
   readonly expiresMs: readonly [earliest: number, latest: number];
 }
 
-/** What a call does. `next` is the new value, or null for none. Without `next` the call writes nothing. */
+/** The effect of a call: its reply, and the key's new value (null deletes the key, and absent leaves it unchanged). */
 interface Effect {
   readonly reply: readonly string[];
   readonly next?: Held | null;
@@ -66,10 +67,14 @@ const step: Rule = (found, given, { verb }) => {
   return { reply, next: value === null ? null : { value, expiresMs: wasAbsent ? NEVER : found!.expiresMs } };
 };
 
-/** The calls on a single copy. `given` has the value and the time to live that the call has sent. */
+/**
+ * The sequential specification: what each call does to a single copy of the key. `found` is the current value, and
+ * `given` holds the value and the expiry time that the call sent.
+ */
 const RULES: Readonly<Record<AtomicVerb, Rule>> = {
   ...Object.fromEntries(Object.keys(STEPS).map((verb) => [verb, step])) as Record<StepVerb, Rule>,
-  // EXEC may be refused although the state is the same. `refusalsHaveCauses` judges whether it had a reason.
+  // EXEC may abort even if the key holds the state that the client read. `refusalsHaveCauses` checks that such an abort
+  // had a cause.
   WATCH: (found, given, call) =>
     `${runLines(found?.value ?? null, READ_COMMANDS).replies}` === `${call.expected}` &&
       (call.outcome !== "ok" || call.values[0] === WRITTEN)
@@ -92,24 +97,28 @@ const RULES: Readonly<Record<AtomicVerb, Rule>> = {
     found && found.expiresMs[0] < Infinity
       ? { reply: ONE, next: { ...found, expiresMs: NEVER } }
       : { reply: ZERO },
-  // The call may be refused although the value is the expected one: see `refusalsHaveCauses`.
+  // A compare-and-set may be refused even if the key holds the expected value. `refusalsHaveCauses` checks that such a
+  // refusal had a cause.
   compareAndSet: (found, given, { expected = [], value, outcome, values }) =>
     expected.includes(found?.value ?? null) && (outcome !== "ok" || values[0] === WRITTEN)
       ? { reply: [WRITTEN], next: value === null ? null : given }
       : { reply: shown(found) },
 };
 
-/** A call as the search sees it. */
+/** An atomic call, with the time bounds that limit where the search may place it in the order. */
 interface Step {
   readonly call: ClientOperation;
   readonly given: Held;
   /** The call has taken effect by this time. Infinity if it need not take effect at all. */
   readonly endMs: number;
-  /** For a call in doubt: the start of the first acknowledged write after its failure. Otherwise Infinity. */
+  /**
+   * For a call in doubt: the start of the first acknowledged write that began after the call had failed. The call
+   * cannot be ordered after that write. Infinity if there is no such write, or if the call succeeded.
+   */
   readonly fenceMs: number;
 }
 
-/** The rules that an order must keep besides linearizability. */
+/** Selects which of the two additional rules in the module comment the search enforces besides linearizability. */
 interface Promises {
   readonly writesEndDoubt: boolean;
   readonly expiryIsFinal: boolean;
@@ -117,17 +126,17 @@ interface Promises {
 
 const ALL_PROMISES: Promises = { writesEndDoubt: true, expiryIsFinal: true };
 
-/** The name of a finding is that of the first of these searches that fails. */
+/** Searches with increasingly strict rules. A violation is named after the first search that finds no valid order. */
 const FINDINGS: readonly (readonly [checker: string, Promises])[] = [
   ["atomic calls are not linearizable", { writesEndDoubt: false, expiryIsFinal: false }],
   ["an expired value is back", { writesEndDoubt: false, expiryIsFinal: true }],
   ["a failed write undoes a later write", ALL_PROMISES],
 ];
 
-/** The result of a search. `stuck` is the call that no order could get past. */
+/** The result of a search: an order was found, the search gave up, or no valid order gets past the call `stuck`. */
 export type Linearization = "found" | "undecided" | { readonly stuck: ClientOperation };
 
-/** Searches for an order of the atomic calls of one key, which is absent at first. */
+/** Searches for a linearization of the atomic calls on one key, which is initially absent. */
 export function linearize(
   calls: readonly ClientOperation[],
   clockErrorMs = 0,
@@ -145,12 +154,15 @@ export function linearize(
   const groups = [...alike.values()];
   const fencesMs = steps.map(({ fenceMs }) => fenceMs).filter(Number.isFinite);
   const isDone = sure.map(() => false);
-  /** For each state, the calls in doubt that were used up when the search was there before. */
+  /** For each visited state: how many calls in doubt of each group the search had consumed on each earlier visit. */
   const tried = new Map<string, Used[]>();
   let left = maxSteps;
   let furthest = { first: -1, stuck: sure[0] };
 
-  /** Whether a state is new. It is not if the search has been there with only a part of these calls used up. */
+  /**
+   * Records a visit to a state, and returns whether to explore it. Returns false if the step budget is spent, or if an
+   * earlier visit had consumed only a subset of these calls in doubt and so had at least as many options.
+   */
   function isNew(state: string, used: Used): boolean {
     const before = tried.get(state) ?? [];
     if (before.some((fewer) => fewer.every((count, at) => count <= used[at]!))) return false;
@@ -159,8 +171,8 @@ export function linearize(
   }
 
   /**
-   * Whether the remaining calls have an order. All calls before `first` are done.
-   * `lastWriteMs` is the latest start of an acknowledged write that is done.
+   * Whether the remaining calls can be ordered, starting from the value `start`. All calls in `sure` before index
+   * `first` are already placed. `lastWriteMs` is the latest start time among the acknowledged writes placed so far.
    */
   function search(start: Held | null, usedBefore: Used, first: number, lastWriteMs: number): boolean {
     while (isDone[first]) first++;
@@ -188,14 +200,16 @@ export function linearize(
         Math.max(lastWriteMs, writes.has(call) ? call.startMs : -1),
       );
     };
-    // If a call that changes nothing and ends no doubt fits here, a later place for it cannot be better.
+    // Shortcut: if a call fits here, changes nothing, and rules out no call in doubt, place it now without
+    // backtracking. Placing it later could not allow any additional order.
     const endsDoubt = ({ call }: Step) =>
       writes.has(call) && fencesMs.some((fenceMs) => lastWriteMs < fenceMs && fenceMs <= call.startMs);
     const fitting = ready.find((at) =>
       isQuiet(sure[at]!.call) && !endsDoubt(sure[at]!) && outcomes(sure[at]!, start).includes(start)
     );
     if (fitting !== undefined) return take(fitting, start, usedAtStart);
-    // Breadth first, so that each value is first reached with the fewest calls in doubt.
+    // Try the calls in doubt breadth first, so that each value is first reached by consuming as few of them as
+    // possible.
     const queue: [Held | null, Used][] = [[start, usedAtStart]];
     for (const [held, used] of queue) {
       if (!isNew(`${ready} ${held?.value} ${held?.expiresMs}`, used)) continue;
@@ -219,14 +233,20 @@ export function linearize(
 /** For each group of interchangeable calls in doubt, how many of them have taken effect. */
 type Used = readonly number[];
 
-/** If no reply has shown a part of a string, none has shown the whole. So only its size matters. */
+/**
+ * Replaces a string with question marks if it contains a part that no reply ever returned (marked `?`). No reply can
+ * have returned the whole string either, so only its length matters, and the search can merge equivalent states.
+ */
 function blurred(held: Held | null): Held | null {
   return held?.value.includes("?") && !isCollection(held.value)
     ? { ...held, value: "?".repeat(held.value.length) }
     : held;
 }
 
-/** The values that a call may leave if it takes effect by `limitMs`. Empty if the call cannot come next. */
+/**
+ * Returns the values that the key may hold if this call is placed next and takes effect by `limitMs`. The result is
+ * empty if the call cannot come next.
+ */
 function outcomesOf(
   { call, given }: Step,
   held: Held | null,
@@ -246,7 +266,7 @@ function outcomesOf(
   });
 }
 
-/** The verbs whose replies show values. */
+/** The commands whose replies contain the key's value. */
 const SHOWING: ReadonlySet<AtomicVerb> = new Set([
   "GET",
   "get",
@@ -256,13 +276,16 @@ const SHOWING: ReadonlySet<AtomicVerb> = new Set([
   "compareAndSet",
 ]);
 
-/** The calls that may have had an effect or have got a reply, in the order of their starts. */
+/**
+ * Converts calls into steps for the search, sorted by start time. Calls that definitely failed and unsuccessful reads
+ * are left out, because they do not constrain the order.
+ */
 function stepsOf(
   calls: readonly ClientOperation[],
   clockErrorMs: number,
   writes: readonly ClientOperation[],
 ): Step[] {
-  /** When a reply first showed each value. */
+  /** For each written value, the time of the first reply that contained it. */
   const seenMs = new Map<string, number>();
   for (const { key, verb, values, endMs, outcome, expected = [] } of calls) {
     const isShowing = outcome === "ok" && (SHOWING.has(verb!) || isStepVerb(verb));
@@ -287,7 +310,8 @@ function stepsOf(
 }
 
 /**
- * Sentences 2 and 5: the calls of each key that gets only atomic calls are linearizable.
+ * Guarantees 2 and 5: on each key that gets only atomic calls, the calls are linearizable, and a write in doubt never
+ * undoes a later write.
  *
  * Assumes that all writes of a key have different values, and that fewer than half of its owners lose their disks.
  */
@@ -310,7 +334,7 @@ export function atomicCallsAreLinearizable(
   });
 }
 
-/** Counts the keys for which the search gave up. They count neither as violations nor as passed. */
+/** Counts the keys for which the linearizability search ran out of steps. Such keys neither pass nor fail. */
 export function countUndecided(evidence: Pick<Evidence, "operations" | "clockErrorMs">): number {
   return atomicCallsByKey(evidence.operations).filter((calls) =>
     linearize(calls, evidence.clockErrorMs) === "undecided"

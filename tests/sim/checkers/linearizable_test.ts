@@ -1,12 +1,18 @@
-/** Tests of the checkers for sentences 2 and 5, with histories that are written by hand. */
+/**
+ * Tests the checkers of guarantee 2 (atomic calls are linearizable) and guarantee 5 (a write in doubt undoes no later
+ * write) with hand-written scenarios.
+ */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { portsAgree, refusalsHaveCauses } from "./atomic_checkers.ts";
 import { type AtomicVerb, type ClientOperation, History, WRITTEN } from "./history.ts";
 import { atomicCallsAreLinearizable, linearize } from "./linearizable.ts";
-import { type Story, verdict } from "./testing/scenario.ts";
+import { type CheckerScenario, verdict } from "./testing/scenario.ts";
 
-/** A call: start, end, verb, argument (a value or a time to live), reply. The reply `?` is in doubt, `!` has failed. */
+/**
+ * One call: its start time, end time, command, argument (a value or a time to live) and reply. The reply `?` means that
+ * the outcome is unknown, and `!` that the call definitely failed.
+ */
 type Line = readonly [
   number,
   number,
@@ -168,7 +174,7 @@ Deno.test("a violation of linearizability names its key, and the call that no or
 
 Deno.test("beside plain writes a change stays, and must not destroy a sibling that it has not seen", () => {
   const key = "shared";
-  const story = (...last: string[]) => (k: Story) => {
+  const scenario = (...last: string[]) => (k: CheckerScenario) => {
     k.put("a", { key });
     const read = k.get(["a"], { key });
     k.put("b", { key });
@@ -176,10 +182,10 @@ Deno.test("beside plain writes a change stays, and must not destroy a sibling th
     k.put("+y", { key, verb: "compareAndSet", after: read });
     k.final(last, { key });
   };
-  verdict([], story("b+x", "+y"));
-  verdict(["an acknowledged write is lost"], story("b"));
-  verdict(["an acknowledged write is lost"], story("+y"));
-  verdict(["an acknowledged write is lost"], story("a+x"));
+  verdict([], scenario("b+x", "+y"));
+  verdict(["an acknowledged write is lost"], scenario("b"));
+  verdict(["an acknowledged write is lost"], scenario("+y"));
+  verdict(["an acknowledged write is lost"], scenario("a+x"));
 });
 
 function findingsOf(...lines: readonly Line[]): string[] {
@@ -229,28 +235,28 @@ Deno.test("a compare-and-set may be refused after a write, but not after a read"
 
 Deno.test("a concurrent change may keep a value from a plain delete, but a linearizable read may not", () => {
   const key = "shared";
-  const story = (between: (k: Story) => unknown) => (k: Story) => {
+  const scenario = (between: (k: CheckerScenario) => unknown) => (k: CheckerScenario) => {
     k.put("+a", { key, verb: "compareAndSet" });
     const after = k.get(["+a"], { key });
     between(k);
     k.del({ key, after });
     k.final(["+a"], { key });
   };
-  verdict([], story((k) => k.expire({ key, ttlMs: 9_000 })));
-  verdict(["a deleted value is back"], story((k) => k.get(["+a"], { key, verb: "get" })));
+  verdict([], scenario((k) => k.expire({ key, ttlMs: 9_000 })));
+  verdict(["a deleted value is back"], scenario((k) => k.get(["+a"], { key, verb: "get" })));
 });
 
 Deno.test("an earlier sloppy set beats a later one only within the error of the clocks, with or without a change", () => {
   const set = { key: "shared", asked: 2, sloppy: true };
-  const story = (hasChange: boolean) => (k: Story) => {
+  const scenario = (hasChange: boolean) => (k: CheckerScenario) => {
     k.put("a", set);
     k.put("b", set);
     if (hasChange) k.expire({ key: set.key });
     k.final(["a"], { key: set.key });
   };
   for (const hasChange of [true, false]) {
-    verdict([], story(hasChange), { clockErrorMs: 50 });
-    verdict(["an acknowledged write is lost"], story(hasChange));
+    verdict([], scenario(hasChange), { clockErrorMs: 50 });
+    verdict(["an acknowledged write is lost"], scenario(hasChange));
   }
 });
 
@@ -266,13 +272,13 @@ Deno.test("a plain read shows exactly the one value that Redis sees, or none", (
 
 Deno.test("a compare-and-set may leave a value that it has seen only if a majority may lack that value", () => {
   const key = "shared";
-  const story = (sloppy: boolean) => (k: Story) => {
+  const scenario = (sloppy: boolean) => (k: CheckerScenario) => {
     k.put("a", { key, sloppy });
     k.put("+b", { key, verb: "compareAndSet", after: k.get(["a"], { key }) });
     k.final(["a", "+b"], { key });
   };
-  verdict([], story(true));
-  verdict(["a replaced value is a sibling"], story(false));
+  verdict([], scenario(true));
+  verdict(["a replaced value is a sibling"], scenario(false));
 });
 
 Deno.test("only an unanswered Redis write may follow a later overwrite, and only while it may still run", () => {

@@ -1,19 +1,21 @@
 /**
- * Judges `list`. A listing is no snapshot: it reads each key of its range once, at some time during the call. So it
- * counts as one plain `get` of every key that it has passed, and a key without an entry was read as absent. The
- * checkers of reads then find a key that is missing, deleted or expired, and a value that has lost. A listing asks no
- * fallbacks, so it is never sloppy. It may miss only a write that said `sloppy`, or whose W does not overlap with R.
+ * Checks the results of `list` calls (listings). A listing is not a snapshot: it reads each key of its range once, at
+ * some time during the call. It is therefore treated as one plain `get` of every key in the range that it covered, and
+ * a key without an entry counts as read and found absent. The ordinary read checkers then report keys that are missing,
+ * and values that were deleted, expired or overwritten. A listing never reads from fallback nodes, so it is never
+ * sloppy. It may miss a write only if that write was sloppy, or if W + R does not exceed N.
  *
- * A call with a cursor has the range after the last entry of the call that it continues. So a key that exists
- * throughout comes exactly once in a chain of calls. The keys of histories are ASCII, so they compare as bytes do.
+ * A call with a cursor covers the range after the last entry of the previous call. A key that exists the whole time
+ * must therefore appear exactly once in a chain of calls. The keys in histories are ASCII, so comparing them as strings
+ * gives the same order as comparing their bytes.
  */
 
 import type { Evidence, Violation } from "./evidence.ts";
 import { type ClientOperation, describe, type ListQuery } from "./history.ts";
 
 /**
- * A listing has only keys of its range, in order, each once and with a value, and no more than its limit. Histories
- * have only valid queries and cursors, so none may be refused.
+ * Checks that a `list` call returns only keys in its range, in order, each once and with a value, and no more than its
+ * limit. The simulated clients send only valid queries and cursors, so no call may be refused as a bad request.
  */
 export function listingsKeepToTheirQueries({ operations }: Pick<Evidence, "operations">): Violation[] {
   return operations.flatMap((listing) => {
@@ -33,7 +35,10 @@ export function listingsKeepToTheirQueries({ operations }: Pick<Evidence, "opera
   });
 }
 
-/** Replaces each listing by its reads, which all have its id. A listing that has failed has none. */
+/**
+ * Replaces each successful `list` call with one `get` per key that it covered, all with the id of the `list` call.
+ * Unsuccessful `list` calls are dropped.
+ */
 export function withListingsAsReads(operations: readonly ClientOperation[]): ClientOperation[] {
   const used = new Set(operations.filter(({ kind }) => kind !== "list").map(({ key }) => key));
   return operations.flatMap((operation) => {
@@ -50,13 +55,18 @@ export function withListingsAsReads(operations: readonly ClientOperation[]): Cli
   });
 }
 
-/** When the read of an absent key began. A cursor may lie behind keys that the earlier call has found absent. */
+/**
+ * Returns the earliest time at which a listing may have found `key` absent. If the listing continues from a cursor and
+ * has no entry before `key`, the previous call may already have scanned past the key, so its start time applies.
+ */
 function readFromMs({ query, entries = [], earlier, startMs }: ClientOperation, key: string): number {
   const followsEntry = entries.some((entry) => isBefore(query!, entry.key, key));
   return earlier === undefined || followsEntry ? startMs : earlier.startMs;
 }
 
-/** A listing has passed its whole range, unless it has reached its limit and offers a cursor. */
+/**
+ * Whether a listing scanned past `key`. It covers its whole range, unless it reached its limit and returned a cursor.
+ */
 function hasPassed(listing: ClientOperation, key: string): boolean {
   const { query, entries = [], cursor } = listing;
   if (!isInRange(listing, key)) return false;

@@ -1,7 +1,7 @@
-/** Tests of the checkers: `list`. */
+/** Tests how the checkers treat the results of `list` calls. */
 
 import { TAG } from "../plans/key_types.ts";
-import { type Story, type Told, verdict } from "./testing/scenario.ts";
+import { type CheckerScenario, type Told, verdict } from "./testing/scenario.ts";
 
 const LOST = "an acknowledged write is lost";
 const OUTSIDE = "a listing leaves its range";
@@ -9,8 +9,8 @@ const OUTSIDE = "a listing leaves its range";
 const keyOf = (name: string) => TAG + name;
 const [A, B, C] = [keyOf("a"), keyOf("b"), keyOf("c")];
 
-/** The keys a, b and c hold their names. A listing shows the keys that `names` spells. */
-const listed = (names: string, query = {}, told: Told = {}) => (k: Story) => {
+/** A scenario that writes the keys a, b and c, followed by a `list` call that returns one key per letter of `names`. */
+const listed = (names: string, query = {}, told: Told = {}) => (k: CheckerScenario) => {
   for (const name of "abc") k.put(name, { key: keyOf(name) });
   const entries = [...names].map((name) => ({ key: keyOf(name), values: [name] }));
   k.list(entries, { query: { prefix: TAG, ...query }, ...told });
@@ -18,13 +18,14 @@ const listed = (names: string, query = {}, told: Told = {}) => (k: Story) => {
   k.final([], { key: TAG });
 };
 
-/** After `write`, a listing shows the values `shown` for the key a. A final read shows `last`. */
-const showing = (write: (k: Story) => void, shown: string[], last: string[]) => (k: Story) => {
-  write(k);
-  k.list(shown.length === 0 ? [] : [{ key: A, values: shown }], { atMs: [1_000, 1_100] });
-  k.final(last, { key: A });
-  k.final([], { key: TAG });
-};
+/** A scenario that runs `write`. A `list` call then returns `shown` for key a, and a final read returns `last`. */
+const showing =
+  (write: (k: CheckerScenario) => void, shown: string[], last: string[]) => (k: CheckerScenario) => {
+    write(k);
+    k.list(shown.length === 0 ? [] : [{ key: A, values: shown }], { atMs: [1_000, 1_100] });
+    k.final(last, { key: A });
+    k.final([], { key: TAG });
+  };
 
 Deno.test("the checkers expect a listing to show each key once, in its direction", () => {
   verdict([], listed("abc"));
@@ -68,23 +69,25 @@ Deno.test("the checkers expect a cursor to be accepted, and neither to skip a ke
     ["a valid listing is refused"],
     listed("", {}, { ...after(A), outcome: "failed", error: "bad-request: cursor" }),
   );
-  // The earlier call may have passed b before it was written. It cannot have passed c, if this call finds b.
+  // The previous `list` call may have scanned past b before b was written, so its continuation may omit b. But if the
+  // continuation returns b, the previous call cannot have scanned past c, so c must be listed too.
   verdict([], listed("c", {}, after(A, 25)));
   verdict([LOST], listed("b", {}, after(A, 25)));
 });
 
 Deno.test("the checkers expect an entry to have all siblings, and nothing that is deleted, has expired or has lost", () => {
-  const siblings = (k: Story) => ["x", "y"].map((value) => k.put(value, { key: A }));
+  const siblings = (k: CheckerScenario) => ["x", "y"].map((value) => k.put(value, { key: A }));
   verdict([], showing(siblings, ["y", "x"], ["x", "y"]));
   verdict([LOST], showing(siblings, ["x"], ["x", "y"]));
-  const deleted = (k: Story) => [k.put("x", { key: A }), k.del({ key: A, asked: 2 })];
+  const deleted = (k: CheckerScenario) => [k.put("x", { key: A }), k.del({ key: A, asked: 2 })];
   verdict([], showing(deleted, [], []));
   verdict(["a deleted value is back"], showing(deleted, ["x"], []));
   verdict(["a listed key has no value"], showing((k) => k.list([{ key: A, values: [] }]), [], []));
-  const expired = (k: Story) => k.put("x", { key: A, ttlMs: 100 });
+  const expired = (k: CheckerScenario) => k.put("x", { key: A, ttlMs: 100 });
   verdict([], showing(expired, [], []));
   verdict(["an expired value is shown"], showing(expired, ["x"], []));
-  const sets = (k: Story) => ["x", "y"].map((value) => k.put(value, { key: A, asked: 2, atMs: [0, 10] }));
+  const sets = (k: CheckerScenario) =>
+    ["x", "y"].map((value) => k.put(value, { key: A, asked: 2, atMs: [0, 10] }));
   verdict([], showing(sets, ["y"], ["y"]));
   verdict(["a set that has lost is shown"], showing(sets, ["x", "y"], ["y"]));
 });
@@ -97,7 +100,7 @@ Deno.test("the checkers let a listing miss a write that said sloppy or had not e
 });
 
 Deno.test("the checkers expect a write with a listed context to replace the listed value, and no later one", () => {
-  const write = (k: Story) => {
+  const write = (k: CheckerScenario) => {
     k.put("old", { key: A });
     const after = k.list([{ key: A, values: ["old"] }]);
     k.put("later", { key: A });

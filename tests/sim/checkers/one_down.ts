@@ -1,9 +1,9 @@
 /**
- * Checks that a cluster still reads and writes when one node is down. After everything has healed, one node is
- * killed. Then every key is read and written through another node, unless R or W needs all replicas.
+ * Checks that a cluster still serves reads and writes while one node is down. After all faults have healed, one node is
+ * killed. Then every key is read and written through another node, unless R or W requires all replicas.
  *
- * The checkers of histories cannot test this. While faults happen, they cannot tell whether a failed request had to
- * fail. Here there is only one fault.
+ * The other checkers cannot verify this: while several faults overlap, they cannot tell whether a request's failure was
+ * unavoidable. Here there is only one fault.
  */
 
 import { DenamoError } from "../../../net/client/errors.ts";
@@ -12,11 +12,15 @@ import type { Violation } from "./checkers.ts";
 import type { Plan } from "../plans/plan.ts";
 import { keysOf } from "../plans/key_types.ts";
 
-/** How often a call to an overloaded node is repeated, and the time between two attempts. */
+/**
+ * How many times a call to an overloaded node is retried before it counts as failed, and the delay between attempts.
+ */
 const AGAIN = 20;
 const AGAIN_MS = 100;
 
-/** Kill one of `members` (indexes of nodes), and return the calls that fail. The node stays down. */
+/**
+ * Kills one of `members` (node indexes), and returns a violation for each call that then fails. The node stays down.
+ */
 export async function withOneDown(
   plan: Plan,
   cluster: Cluster,
@@ -33,7 +37,7 @@ export async function withOneDown(
   const failed: Violation[] = [];
   const attempt = async (what: string, key: string, call: () => Promise<unknown>) => {
     await withRetries(cluster, call).catch((error: Error) => {
-      // The key has as many siblings as allowed, so every node refuses one more, whether a node is down or not.
+      // A key at its sibling limit refuses further puts whether or not a node is down, so this is not a violation.
       if (error instanceof DenamoError && error.code === "too-many-siblings") return;
       failed.push({
         checker: `node${down + 1} is down, and a key cannot be ${what}`,
@@ -51,7 +55,8 @@ export async function withOneDown(
 }
 
 /**
- * Repeat a call while the node is overloaded, as clients do. A large object can fill the small stores in histories.
+ * Retries a call while the node reports `overloaded`, as real clients do. The simulated stores have small limits, so
+ * one large object can overload them.
  */
 async function withRetries(cluster: Cluster, call: () => Promise<unknown>): Promise<void> {
   for (let left = AGAIN;; left--) {

@@ -5,12 +5,14 @@ import type { ClientOperation } from "./history.ts";
 import { caseOf } from "./case.ts";
 import { quorumsAreFound } from "./client_checkers.ts";
 import type { Evidence } from "./evidence.ts";
-import { Story } from "./testing/scenario.ts";
+import { CheckerScenario } from "./testing/scenario.ts";
 
-/** Returns how many calls the checker reports. The call failed for lack of a quorum; `call` overrides its fields. */
+/**
+ * Counts the violations that the checker reports for one put that missed its quorum. `call` overrides the put's fields.
+ */
 function countViolations(evidence: Pick<Evidence, "faultyNodes">, call: Partial<ClientOperation>): number {
-  const told = new Story().evidence();
-  const failed = new Story().put("a", { outcome: "unknown" });
+  const told = new CheckerScenario().evidence();
+  const failed = new CheckerScenario().put("a", { outcome: "unknown" });
   const operations = [{ ...failed, timeoutMs: 5_000, error: "quorum-unmet: 1 of 2", ...call }];
   return quorumsAreFound(caseOf({ ...told, ...evidence, operations })).length;
 }

@@ -1,23 +1,25 @@
 /**
- * The calls for a key of the type `anytype`, and what they mean on a single copy. This model shares no code with
- * `net/redis/datatypes/`, so it does not share its mistakes.
+ * A reference model of the Redis commands that clients send to `anytype` keys, whose Redis type changes over time. It
+ * defines what each command does to a single copy of the key. The model shares no code with the implementation in
+ * `net/redis/datatypes/`, so that it does not share its bugs.
  *
- * The state of a key is a text. A string is its own state, and a collection is the JSON of its type and its entries.
+ * A key's state is represented as a string: a Redis string as itself, and a collection as the JSON of its type and its
+ * entries.
  */
 
-/** A reply as the test client reads it. */
+/** A Redis reply, as parsed by the test client. */
 type Reply = string | number | null | readonly Reply[];
 
-/** The reply to a command for another type. */
+/** The reply to a command that does not match the type of the key's value. */
 export const WRONG_TYPE = "WRONGTYPE";
 
-/** The reads for all types. Together they show the whole state. */
+/** One read command for each Redis type. Together they reveal a key's whole state, whatever its type. */
 export const READ_COMMANDS = ["GET", "HGETALL", "SMEMBERS", "ZRANGE 0 -1 WITHSCORES", "LRANGE 0 -1"] as const;
 
 /**
- * The commands of each call, without their key. `$` is a value that no other call writes. Several commands are sent as
- * one MULTI, or as a Lua script if the verb begins with EVAL. WATCH first watches the key, and reads it with
- * {@link READ_COMMANDS}.
+ * The Redis commands that each kind of call sends, with the key omitted. `$` stands for a value that no other call
+ * writes. Several commands are sent as one MULTI transaction, or as a Lua script if the call's name begins with EVAL.
+ * The WATCH call first watches the key, and reads it with {@link READ_COMMANDS}.
  */
 export const STEPS = {
   HSET: ["HSET f $"],
@@ -50,27 +52,29 @@ export const STEPS = {
 /** The name of a call in {@link STEPS}. */
 export type StepVerb = keyof typeof STEPS;
 
-/** Whether a verb is one of {@link STEPS}. */
+/** Whether `verb` is the name of a call in {@link STEPS}. */
 export function isStepVerb(verb: string | undefined): verb is StepVerb {
   return verb !== undefined && Object.hasOwn(STEPS, verb);
 }
 
-/** Whether the commands of a verb are sent as a Lua script. */
+/** Whether the call named `verb` sends its commands as a Lua script. */
 export function isScript(verb: string | undefined): boolean {
   return verb?.startsWith("EVAL") ?? false;
 }
 
-/** Whether a state is that of a collection. */
+/** Whether a key's state represents a collection (a hash, set, sorted set or list) rather than a string. */
 export function isCollection(state: string): boolean {
   return state.startsWith("[");
 }
 
-/** A field with its value, a member with its score, or an element. */
+/**
+ * One entry of a collection: a hash field and its value, a sorted set member and its score, or a set or list element.
+ */
 type Entry = [name: string, content?: string];
 
 const isMeant = (names: readonly string[]) => ([name]: Entry) => names.includes(name);
 
-/** Sets an entry, and returns 1 if it is new. */
+/** Adds or replaces an entry. Returns 1 if the entry is new and 0 otherwise, as Redis does. */
 function store(entries: Entry[], ...entry: Entry): number {
   const removed = remove(entries, [entry[0]]);
   entries.push(entry);
@@ -86,7 +90,7 @@ function remove(entries: Entry[], names: readonly string[]): number {
 
 const flat = (entries: readonly Entry[]) => entries.flat() as string[];
 
-/** The commands for collections. The first letter of a name tells its type, except for RPUSH. */
+/** The commands for collections. A command's first letter identifies its type (H, S, Z or L), except for RPUSH. */
 const COMMANDS: Readonly<Record<string, (entries: Entry[], words: readonly string[]) => Reply>> = {
   HSET: (entries, [field, value]) => store(entries, field!, value!),
   HSETNX: (entries, [field, value]) => entries.some(isMeant([field!])) ? 0 : store(entries, field!, value!),
@@ -119,16 +123,16 @@ function execute(state: string | null, [name, ...words]: readonly string[]): [Re
   return [reply, entries.length === 0 ? null : JSON.stringify([type, entries])];
 }
 
-/** What commands have done. */
+/** The result of running a sequence of commands on the model. */
 export interface StepOutcome {
-  /** The reply to each command, as {@link textOf} writes it. */
+  /** The reply to each command, formatted by {@link textOf}. */
   readonly replies: readonly string[];
   readonly state: string | null;
-  /** Whether the key was absent in between, so that its time to live is gone. */
+  /** Whether the key was absent before or after any of the commands, which clears its time to live. */
   readonly wasAbsent: boolean;
 }
 
-/** Runs commands one after the other. `value` takes the place of `$`. */
+/** Runs the commands in order, beginning with the state `start`. `value` is substituted for `$` in each command. */
 export function runLines(start: string | null, lines: readonly string[], value = ""): StepOutcome {
   let [state, wasAbsent] = [start, start === null];
   const replies = lines.map((line) => {
@@ -140,7 +144,7 @@ export function runLines(start: string | null, lines: readonly string[], value =
   return { replies, state, wasAbsent };
 }
 
-/** A reply as a text for the history. */
+/** Formats a Redis reply as the string that the history records. */
 export function textOf(reply: unknown): string {
   return Array.isArray(reply) ? `[${reply.map(textOf).join(" ")}]` : `${reply ?? "nil"}`;
 }

@@ -1,6 +1,6 @@
 /**
- * Finds the writes that took effect twice. Clients cannot see this, so the simulator watches what the stores write.
- * The checkers make one allowance for such a write ({@link ClientOperation.isTwice}).
+ * Finds the retried writes that took effect twice. Clients cannot detect this, so the simulator watches what the stores
+ * write. The checkers then tolerate a second version of such a write ({@link ClientOperation.isTwice}).
  */
 
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -18,7 +18,7 @@ interface Created {
 export class Resent {
   readonly #byRequest = new Map<string, Created>();
 
-  /** Record that a store writes a version at the true time `atMs`. The first such time counts. */
+  /** Records that a store wrote an attempt's version at `atMs`. Only the first such time is kept for each attempt. */
   onCreated(
     { requestId, value, attempt = 0 }: Pick<Write, "requestId" | "value" | "attempt">,
     atMs: number,
@@ -29,14 +29,15 @@ export class Resent {
     this.#byRequest.set(requestId, created);
   }
 
-  /** The number of writes for which a re-sent attempt has created a version. */
+  /** The number of writes for which a retry created a version. */
   get count(): number {
     return [...this.#byRequest.values()].filter(({ attempts }) => Math.max(...attempts.keys()) > 0).length;
   }
 
   /**
-   * Whether several attempts of a put have created a version, and the newest did so before the put was acknowledged.
-   * An older attempt may come later, because the retry marker drops its version.
+   * Whether a put took effect twice in the way that denamo allows: several attempts created a version, and the last
+   * attempt did so before the put was acknowledged, if it ever was. An earlier attempt may arrive after the
+   * acknowledgement, because replicas discard its version once they have seen the retry.
    */
   isTwice({ value, outcome, endMs }: Pick<ClientOperation, "value" | "outcome" | "endMs">): boolean {
     return value !== null && this.#byRequest.values().some(({ value: own, attempts }) => {

@@ -1,4 +1,4 @@
-/** Tests of how the simulator finds the writes that took effect twice. */
+/** Tests how the simulator detects retried writes that took effect twice. */
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -14,7 +14,7 @@ Deno.test("a write counts as made twice only if it was re-sent, and its newest a
   };
   assertEquals(judged([0, 10]), [false, 0]);
   assertEquals(judged([256, 10]), [false, 1]);
-  assertEquals(judged([0, 10], [0, 20]), [false, 0]); // a duplicate message is no excuse
+  assertEquals(judged([0, 10], [0, 20]), [false, 0]); // a duplicate of the same attempt is not a retry
   assertEquals(judged([0, 10], [256, 20]), [true, 1]);
   assertEquals(judged([256, 20], [0, 200]), [true, 1]);
   assertEquals(judged([0, 10], [256, 200]), [false, 1]);

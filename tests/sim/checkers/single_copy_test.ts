@@ -1,6 +1,7 @@
 /**
- * The checkers raise no false alarm: they find nothing wrong in histories of a store that is obviously correct. The
- * same scripts, played on a store with one mistake, are reported. So the scripts are hard enough to find mistakes.
+ * Tests that the checkers raise no false alarms: they must accept random histories of a model store that is obviously
+ * correct. They must also report the same scripts when the store has a planted bug, which shows that the scripts are
+ * demanding enough to expose bugs.
  */
 
 import * as fc from "fast-check";
@@ -56,7 +57,7 @@ Deno.test("if a retry creates a second version of a write, the checkers accept a
   const history = play([
     { ...base, client: 1, kind: "put", lastsMs: 2, fate: "is tried twice" },
     { ...base, client: 2, kind: "get" },
-    { ...base, client: 2, kind: "put" }, // replaces the first version before the retry creates the second
+    { ...base, client: 2, kind: "put" }, // replaces client 1's put before its retry creates a second version
     { ...base, client: 0, kind: "get", pauseMs: 10, staleMs: 10 },
     { ...base, client: 0, kind: "put" },
   ], TEMPERS["quorums of one"]!);
@@ -69,7 +70,7 @@ Deno.test("lateRetries() finds random histories in which a retry brings back an 
   assert(fc.check(fc.property(scripts, isCalm), { numRuns: 10 * RUNS }).failed);
 });
 
-/** Mistakes of a write, and the violation that clients see. */
+/** Bugs to plant in the model store's write path, each with the violation that the checkers must report. */
 const BUGS: Readonly<Record<string, { readonly apply: Apply; readonly seenAs: string }>> = {
   "a write also replaces values that its client has not read": {
     apply: (copy, write, value, context) =>

@@ -1,12 +1,15 @@
 /**
- * The last case of sentence 5: a Redis command that got no answer may act late, even over later writes. This module
- * keeps that allowance narrow. It uses the log of the faults, and nothing that a node says about itself.
+ * Guarantee 5 has an exception: a Redis command that got no response may take effect late, even overwriting later
+ * writes. This module computes how late, so that the checkers tolerate no more than necessary. It relies on the
+ * simulator's log of injected faults, and never on what a node reports about itself.
  *
- * - A command may run until the node's deadline, counted from its arrival. Its client may have given up earlier, or the
- *   node may have died after it has passed the command on.
- * - A command does not say when it was sent. So it arrives late if a fault that the node cannot notice holds it back.
- * - A node must notice a long pause, and the loss of its majority. A command that these hold back gets no allowance.
- * - A living node answers all commands that it has run before it closes their connection.
+ * - A command may run until the node's deadline, which counts from the command's arrival. The client may have given up
+ *   earlier, or the node may have crashed after forwarding the command.
+ * - A command does not carry the time at which it was sent. It can therefore run late if it is delayed by a fault that
+ *   the node cannot detect.
+ * - A node must detect a long pause, and the loss of contact with a majority. A command that one of these faults
+ *   delayed may not run late.
+ * - A running node responds to every command that it has executed before it closes the connection.
  */
 
 import type { FaultLogEntry } from "../../../net/test_cluster/nemesis.ts";
@@ -14,14 +17,17 @@ import { type Fault, FAULTS } from "../../../storage/env/simulated/faults.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { ClientOperation } from "./history.ts";
 
-/** A node must notice a cut of this length, even by the slowest clock. */
+/** A node must detect a network partition that lasts this long, even if its clock runs at the slowest rate. */
 export const NOTICED_CUT_MS = 2_500;
-/** A node must notice a pause of this length, even by the slowest clock. */
+/** A node must detect that its process was paused for this long, even if its clock runs at the slowest rate. */
 const NOTICED_PAUSE_MS = 2_500;
 /** Without faults, a command reaches its node within this time. */
 const TRAVEL_MS = 5;
 
-/** Returns what the checkers may assume about an unanswered command: that it never runs, or until when it may. */
+/**
+ * Decides what the checkers may assume about a Redis command that got no response. Returns `outcome: "failed"` if the
+ * command certainly never runs, `lateUntilMs` if it may run late, and an empty object otherwise.
+ */
 export function judgeUnanswered(
   { unanswered, endMs }: Pick<ClientOperation, "unanswered" | "endMs">,
   faultLog: readonly FaultLogEntry[],
@@ -40,7 +46,7 @@ export function judgeUnanswered(
   }
   const lasting = faults.filter(({ atMs, lastsMs }) => atMs + lastsMs > sentMs);
   const isNoticed = (fault: Fault) => {
-    // A process that starts during a pause is not paused.
+    // A pause does not affect a process that starts during it, so a restarted node cannot be expected to detect it.
     const restarts = faults.some(({ kind, atMs, lastsMs }) =>
       (FAULTS[kind].process || kind === "rebalance") && atMs < sentMs && atMs + lastsMs >= fault.atMs
     );
@@ -59,19 +65,22 @@ export function judgeUnanswered(
   return { lateUntilMs: arrivalMs + LIMITS.defaultDeadlineMs / Math.min(1, ...rates) };
 }
 
-/** Whether the Redis port may crash or stop because of a fault, at once or later. A kill resets its connections. */
+/**
+ * Whether this fault may crash or stop the node's Redis listener, immediately or later, and so close its connections.
+ * Killing the process does not count, because that resets the connections instead.
+ */
 function mayEndPort({ kind }: Fault): boolean {
   const { process, isMembership = false } = FAULTS[kind];
   return kind === "actor-crash" || kind === "stop" || isMembership ||
     process?.startsWith("restarted") === true;
 }
 
-/** Whether the node hears neither its peers nor its clients. */
+/** Whether this fault is a network partition that blocks all traffic to the node, from both peers and clients. */
 function cutsOffInput({ kind, amount, draw }: Fault): boolean {
   return amount >= 0.5 && (kind === "two-way-partition" || kind === "one-way-partition" && draw % 2 === 1);
 }
 
-/** Whether a command may wait in the network, in a socket, or in a connection that the node cannot accept yet. */
+/** Whether this fault may delay a command in the network, in a socket buffer, or in a connection not yet accepted. */
 function holdsInput(fault: Fault): boolean {
   return cutsOffInput(fault) ||
     ["pause", "slow-node", "no-descriptor", "reset-before-accept"].includes(fault.kind);

@@ -1,4 +1,4 @@
-/** The allowance for a Redis command without an answer is as narrow as the faults permit. */
+/** Tests that a Redis command that got no response may take effect only as late as the injected faults can explain. */
 
 import type { Fault } from "../../../storage/env/simulated/faults.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -6,7 +6,7 @@ import { fault } from "../planted/script.ts";
 import type { Unanswered } from "./history.ts";
 import { judgeUnanswered } from "./unanswered.ts";
 
-/** Judges a command that was sent to node 0 at 1,000 ms. */
+/** Returns what the checkers assume about an unanswered command sent to node 0 at 1,000 ms, given these faults. */
 function judge(told: Partial<Unanswered>, ...faults: Fault[]) {
   const unanswered = { node: 0, waitedMs: 500, end: "silent", hasServed: true, ...told } as const;
   const faultLog = faults.map((fault) => ({ ...fault, what: fault.kind, fault }));

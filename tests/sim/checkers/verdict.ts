@@ -1,6 +1,6 @@
 /**
- * A verdict is the result of one history. It is small enough to be sent from the process that played the history.
- * If a history breaks off, does not end, or crashes its process, this is a violation too.
+ * A verdict summarizes the result of one history. It is small enough for the worker process that ran the history to
+ * send it to its parent. A history that throws, hangs or crashes its process also counts as a violation.
  */
 
 import type { Violation } from "./checkers.ts";
@@ -10,21 +10,21 @@ import type { KindName } from "../plans/kinds.ts";
 import type { Plan } from "../plans/plan.ts";
 import { type Report, simulate, type SimulateOptions } from "../simulate.ts";
 
-/** The name under which late retries are counted. They are allowed: see `lateRetries` in `checkers.ts`. */
+/** The summary's label for overwritten values that a retry brought back (see `lateRetries` in `checkers.ts`). */
 export const LATE_RETRIES = "late retries";
 
-/** The name under which keys are counted for which the search for a linearization gave up. */
+/** The summary's label for the number of keys on which the linearizability checker gave up. */
 export const UNDECIDED = "undecided keys";
 
-/** The name under which scripts are counted whose reply has reached the client. */
+/** The summary's label for the number of Lua scripts whose reply reached the client. */
 export const SCRIPTS = "script run";
 
-/** The name under which histories of a kind are counted. */
+/** Returns the summary's label for the number of histories of this kind. */
 export function countOfKind(kind: KindName): string {
   return `${kind} histories`;
 }
 
-/** The mark that a worker prints before each verdict. */
+/** The prefix that a worker process prints before each verdict, so that its parent can tell it from other output. */
 export const VERDICT = "verdict ";
 
 /** The result of one history. */
@@ -33,19 +33,22 @@ export interface HistoryVerdict {
   readonly seed: number;
   /** The findings of the checkers. Empty if everything is correct. */
   readonly violations: readonly Violation[];
-  /** The events that led to the first violation, for people. Empty if everything is correct. */
+  /** A human-readable account of the events that led to the first violation. Empty if there is no violation. */
   readonly explained: string;
-  /** How often each fault was injected, and the other counts. */
+  /** Statistics for the summary, by label: how often each fault was injected, how many scripts ran, and so on. */
   readonly counts: Readonly<Record<string, number>>;
-  /** A hash of all events. Equal histories have the same hash. */
+  /** A hash of all simulated events. Two runs of the same history have the same hash. */
   readonly traceHash: number;
-  /** The number of events. */
+  /** The number of simulated events. */
   readonly events: number;
   /** The duration in simulated milliseconds. */
   readonly simulatedMs: number;
 }
 
-/** The verdict on a history that did not end normally. `checker` says how it ended, and `detail` what is known. */
+/**
+ * Builds the verdict for a history that did not run to completion. `checker` names the kind of failure, and `detail`
+ * describes it.
+ */
 export function brokenOff({ seed }: Plan, checker: string, detail: string): HistoryVerdict {
   return {
     seed,
@@ -58,7 +61,7 @@ export function brokenOff({ seed }: Plan, checker: string, detail: string): Hist
   };
 }
 
-/** Summarize a report. */
+/** Reduces the full report of a history to its verdict. */
 export function verdictOf(report: Report): HistoryVerdict {
   const { plan, violations, injected, figures, lateRetries, traceHash, events, simulatedMs } = report;
   const explained = violations.length === 0 ? "" : explainRun(report);
@@ -74,12 +77,12 @@ export function verdictOf(report: Report): HistoryVerdict {
   return { seed: plan.seed, violations, explained, counts, traceHash, events, simulatedMs };
 }
 
-/** Play the history of a plan and judge it. Never rejects. */
+/** Runs the history that a plan describes, and checks it. Never rejects: an exception becomes a violation. */
 export async function judge(plan: Plan, options: SimulateOptions = {}): Promise<HistoryVerdict> {
   return (await attempt(plan, options)).verdict;
 }
 
-/** Like {@link judge}, but also returns the whole report. It is null if the history broke off. */
+/** Like {@link judge}, but also returns the full report, which is null if the simulation threw an exception. */
 export async function attempt(
   plan: Plan,
   options: SimulateOptions = {},
@@ -93,8 +96,8 @@ export async function attempt(
 }
 
 /**
- * The error message is part of the violation's name, so that different mistakes have different names. Numbers are
- * left out, because they vary.
+ * Builds the verdict for a history that threw an exception. The error message becomes part of the violation's name, so
+ * that different bugs get different names. Numbers are removed from it, because they vary between runs.
  */
 function threw(plan: Plan, error: unknown): HistoryVerdict {
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : error; // `Cluster.run` wraps it
@@ -103,12 +106,12 @@ function threw(plan: Plan, error: unknown): HistoryVerdict {
   return brokenOff(plan, `the history broke off: ${name}: ${what}`, stack ?? message);
 }
 
-/** The kind of a failure: the first finding of the checkers. */
+/** Classifies a failed history by the name of its first violation. */
 export function kindOf({ violations }: HistoryVerdict): string {
   return violations[0]!.checker;
 }
 
-/** Whether a history fails in the same way as another one. */
+/** Whether the verdict contains a violation named `kind`, and so reproduces an earlier failure of that kind. */
 export function failsAs({ violations }: HistoryVerdict, kind: string): boolean {
   return violations.some(({ checker }) => checker === kind);
 }

@@ -1,4 +1,4 @@
-/** The command line of the simulator. */
+/** Tests of the simulator's command line. */
 
 import { fileURLToPath } from "node:url";
 import { CliWorld } from "../../../cli/testing/world.ts";
@@ -18,7 +18,7 @@ async function run(line: string[], files: Record<string, string> = {}) {
   return { code, out: world.stdout, err: world.stderr };
 }
 
-/** A plan that must fail: all three nodes lose their stores at the same time. */
+/** Returns a plan that must fail, because the disks of all three nodes are wiped at the same time. */
 function doomed(): Plan {
   const plan = cutOff(planOf(1, { nodes: 3, ops: 48, faults: ["actor-crash"] }), 6_000);
   const wipe = (node: number): Fault => ({

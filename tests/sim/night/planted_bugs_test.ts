@@ -28,7 +28,7 @@ for (const bug of PLANTED) {
   });
 }
 
-// This takes minutes, so it runs only on request: after a plan was written or changed.
+// These tests take minutes, so they run only if ALL_SEEDS is set. Run them after adding or changing a bug's plan.
 for (const bug of Deno.env.has("ALL_SEEDS") ? PLANTED : []) {
   testWithSubstitutes(`planted bug is caught by most seeds: ${bug.name}`, async () => {
     let caught = 0;
@@ -59,8 +59,8 @@ Deno.test("without a planted bug, the checkers find no violation", async () => {
 });
 
 /**
- * Damages every second value that one node stores, like a fault of its memory after the node has checked the
- * client's CRC. The other nodes are not affected: if all copies of a key were damaged, it could not be repaired.
+ * Returns a `createVersion` that corrupts every second value on one node, like a memory error after the node has
+ * verified the client's CRC. The other nodes are spared, because a key cannot be repaired if all copies are corrupt.
  */
 function damagingCreate(): typeof createVersion {
   let count = 0;

@@ -1,4 +1,4 @@
-/** The pool of worker processes, with real workers and with programs that fail. */
+/** Tests the pool of worker processes, with real workers and with stand-in programs that crash or hang. */
 
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { STOPS } from "../../../cli/common/before_loading.ts";

@@ -1,6 +1,6 @@
 /**
- * Histories of atomic calls. In each round all clients call the same key at almost the same moment, through different
- * nodes. Some rounds are under way when a fault begins or ends.
+ * Plans histories of atomic calls. The calls come in rounds: in each round, all clients use the same key at almost the
+ * same moment, through different nodes. Some rounds are timed to be in flight when a fault begins or ends.
  */
 
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
@@ -22,10 +22,13 @@ const TYPES: readonly KeyType[] = [
   "shared",
 ];
 
-/** This shared key gets no atomic changes. So only a linearizable read can bring a replaced value back. */
+/**
+ * The index of a `shared` key whose only atomic call is the linearizable read. If a replaced value reappears there, no
+ * atomic write can be the cause, which isolates bugs in that read.
+ */
 const ONLY_READ = TYPES.length - 1;
 
-/** The verbs to draw from for each type of key. A verb appears several times so that it is drawn more often. */
+/** The commands that clients choose from for each type of key. Repeating a command makes it more likely. */
 const COMMON = ["GET", "GET", "GET", "get", "SET", "DEL", "SETNX", "GETSET", "compareAndSet"] as const;
 const VERBS: Readonly<Partial<Record<KeyType, readonly AtomicVerb[]>>> = {
   register: [...COMMON, "APPEND", "APPEND", "APPEND", "APPEND"],
@@ -33,7 +36,10 @@ const VERBS: Readonly<Partial<Record<KeyType, readonly AtomicVerb[]>>> = {
   shared: ["get", "compareAndSet", "APPEND", "APPEND"],
   anytype: ["GET", "SET", "DEL", "SETNX", "MULTI reads", "EVAL reads", "WATCH"],
 };
-/** An `anytype` key also gets the verbs of one of these lists. It keeps a list for several rounds. */
+/**
+ * The commands for hashes, sets, sorted sets and lists. An `anytype` key gets the commands of one such family at a
+ * time, and switches to the next family every {@link FAMILY_MS}.
+ */
 const FAMILIES: readonly (readonly AtomicVerb[])[] = [
   ["HSET", "HSETNX", "HDEL", "HGETALL", "MULTI hash", "EVAL hash"],
   ["SADD", "SADD", "SREM", "SMEMBERS", "MULTI set", "EVAL set"],
@@ -42,27 +48,32 @@ const FAMILIES: readonly (readonly AtomicVerb[])[] = [
 ];
 const FAMILY_MS = 5_000;
 const EXPIRY_VERBS = ["PEXPIRE", "PEXPIRE", "PERSIST"] as const;
-/** The verbs that may have a time to live. */
+/** The commands that accept a time to live. */
 const MORTAL: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "compareAndSet", "increment"]);
 
-/** In this share of histories values expire. In the others, any number of clocks may be wrong. */
+/**
+ * The share of histories in which values expire. At most one clock is wrong in these; the others have no such limit.
+ */
 const EXPIRING = 0.4;
 const TTL_MS = [100, 4_000] as const;
-/** The values of shared keys do not expire during a history. */
+/** The time to live for `shared` keys. It is so long that their values never expire during a history. */
 const LONG_MS = 3_600_000;
-/** The calls of a round begin within this time, and a round begins at most this long before a fault. */
+/** Each call starts up to this long before the time of its round, which may be the moment at which a fault begins. */
 const TOGETHER_MS = 4;
-/** The share of the calls for a shared key that are plain reads and writes. */
+/** The share of the calls on a `shared` key that are plain (non-atomic) reads and writes. */
 const PLAIN = 0.6;
 
-/** Replace the calls of a plan. Each client takes part in as many rounds as it had calls. */
+/**
+ * Replaces the calls of a plan with rounds of racing atomic calls. There is one round per original call of a client.
+ */
 export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
   const isExpiring = random.chance(EXPIRING);
   const faults = isExpiring ? withOneWrongClock(plan, random.fork("clock")) : plan.faults;
   const moments = faults.flatMap(({ atMs, lastsMs }) => [atMs, atMs + lastsMs]).filter((ms) =>
     ms < plan.forMs
   );
-  // Leaving verbs out makes the races of the others frequent, and lets values grow for a long time.
+  // In half of the histories, omit some commands. The remaining ones then race more often, and values can grow for a
+  // long time without being overwritten.
   const absent = new Set(
     random.chance(0.5) ? [] : COMMON.filter((verb) => verb !== "GET" && random.chance(0.6)),
   );

@@ -1,27 +1,29 @@
-/** Plans calls with options: values that expire, contexts that must be refused, and strict or sloppy calls. */
+/**
+ * Adds options to planned calls: times to live, invalid contexts that must be rejected, and strict or sloppy quorums.
+ */
 
 import { type Fault, type FaultKind, MEMBERSHIP } from "../../../storage/env/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
-/** The share of writes whose value expires, and the share of these values that expire only after the history. */
+/** The share of writes with a time to live. Of these, the share {@link LONG_LIVED} outlives the history. */
 const EXPIRING = 0.3;
 const LONG_LIVED = 0.25;
 /** The shortest and the longest time to live of a value that expires during the history. */
 const SHORT_MS = [500, 12_000] as const;
 const LONG_MS = 3_600_000;
-/** The share of writes with a bad context. */
+/** The share of writes that send an invalid context, which is either corrupted or belongs to another key. */
 const BAD_CONTEXTS = 0.06;
 /**
- * One of this many keys is always read and written strictly. Of the calls for other keys, the share {@link
- * OUTSPOKEN} says whether it is strict or sloppy.
+ * One in this many keys always uses strict quorums. On the other keys, the share {@link OUTSPOKEN} of the calls sets
+ * `sloppy` explicitly, and the rest uses the cluster's default.
  */
 const STRICT_EVERY = 2;
 const OUTSPOKEN = 0.2;
 
 /**
- * In this share of histories no node restarts, so that no read fails for want of the time. Clients are often
- * cut off from some replicas, so that a strict call may fail where a sloppy one succeeds.
+ * The share of histories without restarts, in which no read fails because a restarted node does not know the time yet.
+ * They have frequent network partitions instead, so that a strict call may fail where a sloppy one succeeds.
  */
 const STEADY = 0.5;
 const STEADY_FAULTS: ReadonlySet<FaultKind> = new Set([
@@ -44,14 +46,14 @@ const STEADY_FAULTS: ReadonlySet<FaultKind> = new Set([
   ] as const,
   ...["clock-skew", "clock-jump", "clock-drift", "slow-disk"] as const,
 ]);
-/** In these histories there are this many nodes besides the replicas of a key. They can be fallbacks. */
+/** Histories without restarts have at least this many more nodes than replicas, so that fallback nodes exist. */
 const FALLBACKS = 2;
-/** How long the cluster is split into two parts, and how long it is whole before the next split. */
+/** The range for the duration of each network partition, and for the healthy interval before the next one. */
 const APART_MS = [500, 6_000] as const;
 
 /**
- * In this share of histories, one clock is wrong from beginning to end, by up to five years. The other nodes
- * restart one after the other, and have to ask for the time. Each restart begins before the previous one is over.
+ * The share of histories in which one node's clock is wrong throughout, by up to five years. The other nodes restart in
+ * turn, and must then ask their peers for the time. Each node goes down before the previous one is back.
  */
 const MISLED = 0.2;
 const WRONG_MS = 5 * 365 * 86_400_000;
@@ -60,11 +62,12 @@ const DOWN_MS = 4_000;
 
 const CLOCKS: ReadonlySet<FaultKind> = new Set(["clock-skew", "clock-jump"]);
 /**
- * Values expire at the right time if most clocks are right. With only two clocks, nobody knows which one is right.
+ * The fewest members with which a wrong clock is tolerated. Values expire on time only if a majority of the clocks is
+ * right, and of two clocks that disagree, neither has a majority.
  */
 const MIN_CLOCKS = 3;
 
-/** Add options to the calls of a plan. */
+/** Adds random options to the calls of a plan, and adapts its faults so that they put these options to the test. */
 export function withCallOptions(plan: Plan, random: SimulatedRandom): Plan {
   const clients = plan.clients.map((calls, index) => {
     const own = random.fork(`client${index}`);
@@ -139,13 +142,16 @@ function withOptions(call: PlannedCall, random: SimulatedRandom): PlannedCall {
   };
 }
 
-/** Draw the time to live of a value that expires. */
+/** Returns a random time to live. Most are a few seconds long, and the rest outlast the history. */
 export function ttlOf(random: SimulatedRandom): number {
   const isShort = !random.chance(LONG_LIVED);
   return isShort ? Math.round(random.between(...SHORT_MS)) : LONG_MS;
 }
 
-/** Move all clock faults to one node. Remove them if this node might be half of the members. */
+/**
+ * Returns the plan's faults with all clock skews and jumps moved to one node. Drops these faults instead if the cluster
+ * may have fewer than three members, because the correct clocks would then not be a majority.
+ */
 export function withOneWrongClock({ members, quorum, faults }: Plan, random: SimulatedRandom): Fault[] {
   const fewest = faults.some(({ kind }) => MEMBERSHIP.has(kind)) ? Math.min(members, quorum.n) : members;
   const nodes = [random.integer(members)];

@@ -1,14 +1,16 @@
-/** Draws the calls of clients, and the quorums of their cluster. */
+/** Generates the random calls of the clients, and chooses the cluster's N, R and W. */
 
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
-/** The minimum duration of a drawn history. */
+/** The default duration of a generated history's workload, in simulated milliseconds. */
 export const FOR_MS = 30_000;
-/** If nodes join at the beginning, most clients make their first call after this time. */
+/**
+ * In histories that begin with joins, most clients wait this long before their first call, so that the joins can end.
+ */
 export const FOUNDING_MS = 6_000;
 
-/** Quorums in which R and W overlap. The default appears several times, so that it is drawn more often. */
+/** The settings to choose from, all with R + W > N. The default is repeated to make it more likely. */
 const QUORUMS = [
   { n: 3, r: 2, w: 2 },
   { n: 3, r: 2, w: 2 },
@@ -19,7 +21,7 @@ const QUORUMS = [
   { n: 2, r: 1, w: 2 },
 ] as const;
 
-/** Draw calls that use a few keys again and again. `joins`: whether nodes join at the beginning. */
+/** Generates at least `ops` random calls on a few keys. `joins` says whether the history begins with nodes joining. */
 export function drawWorkload(
   random: SimulatedRandom,
   ops: number,
@@ -32,8 +34,8 @@ export function drawWorkload(
     reads: random.between(0.25, 0.6),
     deletes: random.between(0.02, 0.2),
     informed: random.between(0.5, 1),
-    // `hot`: the share of calls for the first key. `burst`: the share of calls that follow immediately
-    // on another one.
+    // `hot` is the share of calls that target the first key. `burst` is the share of calls that immediately follow the
+    // client's previous call.
     hot: random.between(0, 0.6),
     burst: random.between(0, 0.9),
     large: random.chance(0.2) ? 0.05 : 0,
@@ -55,15 +57,15 @@ export function drawWorkload(
   return { quorum, keys, timeoutMs: random.pick([500, 1_000, 1_000, 2_000, 5_000]), clients };
 }
 
-/** The number of keys that are written, read, deleted, and then never written again. */
+/** How many extra keys are written, read, deleted, and then never written again. */
 const GRAVES = 4;
-/** The shortest and the longest time between these calls, and the number of reads after the delete. */
+/** The range for the delay between the write, the read and the delete of a key that stays deleted. */
 const GRAVE_MS = [200, 1_500] as const;
 const GRAVE_READS = 4;
 
 /**
- * Add keys that stay deleted. So tombstones are collected while faults happen, and reads show whether a deleted
- * value comes back.
+ * Adds keys that are deleted and never written again. Their tombstones are collected while faults occur, and
+ * {@link GRAVE_READS} later reads of each key show whether the deleted value reappears.
  */
 export function withGraves<W extends Pick<Plan, "keys" | "clients">>(
   work: W,

@@ -1,4 +1,4 @@
-/** Draws how many machines are members at the beginning, and the faults and membership changes of a history. */
+/** Generates the random faults and membership changes of a history, and the number of initial members. */
 
 import {
   type Fault,
@@ -12,25 +12,27 @@ import { drawFaults } from "../../../storage/env/simulated/timetable.ts";
 import { FOR_MS, FOUNDING_MS } from "./draw_calls.ts";
 import type { Plan } from "./plan.ts";
 
-/** In one of this many histories, nodes are stopped gracefully. */
+/** One in this many histories has graceful shutdowns of nodes. */
 const STOP_EVERY = 3;
-/** In one of this many histories, a NAT forgets connections. */
+/** One in this many histories has a NAT that silently forgets connections. */
 const NAT_EVERY = 5;
-/** In one of this many histories, seeds restart without their volumes. */
+/** In one in this many histories, seed nodes restart without their data volumes mounted. */
 const EMPTY_EVERY = 6;
-/** In one of this many histories, sectors go bad. As often, volumes fail and return. */
+/** One in this many histories has bad sectors. Independently, the same share has temporary outages of a volume. */
 const UNREADABLE_EVERY = 5;
 /**
- * After these faults a node may know only old addresses. If other nodes have moved too, it cannot find them without
- * help from an operator. So a history without chosen faults has no `address-change` together with these.
+ * The faults after which a node may know only outdated addresses of its peers. If the peers have moved, the node cannot
+ * find them without an operator. So `address-change` is combined with these faults only on explicit request.
  */
 const FORGETFUL: ReadonlySet<FaultKind> = new Set(["wipe", "disk-rollback"]);
 /**
- * One member may lose its disk only if there are at least this many members. With one member, W is 1. With two, no
- * vote could succeed afterwards, because a member that has lost its promises does not vote.
+ * The fewest members with which one member may lose its disk. With one member, a write has only one copy. With two, no
+ * membership vote could succeed afterwards, because a member that has lost its Paxos promises does not vote.
  */
 export const MIN_TO_LOSE = 3;
-/** These kinds are drawn with random numbers of their own. So they do not change which other faults a seed gives. */
+/**
+ * The kinds of faults that use separate random streams, so that they do not affect which other faults a seed yields.
+ */
 const DRAWN_APART: ReadonlySet<FaultKind> = new Set([
   ...MEMBERSHIP,
   "stop",
@@ -45,23 +47,23 @@ const DRAWN_APART: ReadonlySet<FaultKind> = new Set([
 export interface PlanFaultOptions {
   /** The number of machines. */
   readonly nodes: number;
-  /** The number of replicas. */
+  /** The replication factor N. */
   readonly n: number;
-  /** Whether nodes join at the beginning. */
+  /** Whether the history begins with nodes joining the cluster. */
   readonly joins: boolean;
-  /** Use all of these kinds of faults, and no others. Undefined: draw the kinds, too. */
+  /** Inject all of these kinds of faults, and no others. If undefined, the kinds are chosen at random. */
   readonly asked: readonly FaultKind[] | undefined;
-  /** Use none of these kinds. */
+  /** Never inject these kinds of faults. */
   readonly except: readonly FaultKind[];
 }
 
-/** Draw the number of members at the beginning, and all faults. */
+/** Chooses the number of initial members, and generates all faults of a plan. */
 export function drawPlanFaults(
   random: SimulatedRandom,
   options: PlanFaultOptions,
 ): Pick<Plan, "members" | "faults"> {
   const { nodes, n, joins, asked, except } = options;
-  const loser = random.fork("faults").integer(nodes); // the same node that `drawFaults` chooses
+  const loser = random.fork("faults").integer(nodes); // the node whose data `drawFaults` may destroy
   const isChanging = !joins &&
     (asked ? asked.some((kind) => MEMBERSHIP.has(kind)) : random.fork("changing").next() < CHANGES);
   const changing = (asked ?? [...MEMBERSHIP]).filter((kind) => !except.includes(kind));
@@ -117,7 +119,7 @@ function drawJoins(random: SimulatedRandom, members: number, nodes: number): Fau
   }));
 }
 
-/** The share of histories with membership changes under load, among those in which no nodes join at the beginning. */
+/** Of the histories that do not begin with joins, this share has membership changes while clients are active. */
 const CHANGES = 0.75;
 
 /** Options for drawing membership changes. */
@@ -133,8 +135,8 @@ interface ChangeOptions {
 const CHANGE_MS = [2_000, 9_000] as const;
 
 /**
- * Draw some membership changes, one after the other. There are never fewer members than replicas. If a machine is
- * lost, no change is cancelled, because then the lost machine would have to be removed again.
+ * Generates up to three successive membership changes that never leave fewer than N members. If a machine may be lost,
+ * no change is cancelled, because the lost machine would then have to be removed a second time.
  */
 function drawChanges(
   random: SimulatedRandom,
@@ -186,7 +188,9 @@ function drawChanges(
   return { members, faults };
 }
 
-/** Draw `fewest` rebalances, or one more. They come at any time, so some of them meet other changes. */
+/**
+ * Generates `fewest` or `fewest + 1` rebalances at random times, so that some overlap with other membership changes.
+ */
 function drawRebalances(random: SimulatedRandom, members: number, fewest: number): Fault[] {
   return Array.from({ length: fewest + random.integer(2) }, () => ({
     ...{ kind: "rebalance", atMs: random.integer(FOR_MS - CHANGE_MS[0]), lastsMs: 1 },
@@ -194,21 +198,21 @@ function drawRebalances(random: SimulatedRandom, members: number, fewest: number
   }));
 }
 
-/** Among these histories, the share in which machines die while partitions move. */
+/** Of the histories with membership changes, this share has nodes that crash while partitions are being moved. */
 const INTERRUPTIONS = 0.5;
 
-/** When a machine may die, counted from the start of a change. Partitions move in the first second or two. */
+/** The range for the delay from the start of a membership change to the crash. Partitions move in the first seconds. */
 const INTERRUPTED_MS = [50, 2_500] as const;
 
-/** How long the process is down. It returns before the other nodes have noticed, or long after. */
+/** The range for a crashed node's downtime. The node may return before its peers notice the crash, or long after. */
 const BACK_MS = [10, 4_000] as const;
 
-/** Let machines die while partitions move: those that give partitions away, those that take them, and others. */
+/** Generates crashes during membership changes. The victim may be sending partitions, receiving them, or uninvolved. */
 function drawInterruptions(random: SimulatedRandom, changes: readonly Fault[], nodes: number): Fault[] {
   if (!random.chance(INTERRUPTIONS)) return [];
   return changes.filter(({ kind }) => kind !== "cancel-change").map((change) => {
     const { kind, atMs } = change;
-    // A lost machine cannot die again.
+    // Prefer the nodes that take part in the change, except for a lost machine, which cannot crash again.
     const sides = kind === "replace" ? change.nodes.slice(1) : kind === "force-remove" ? [] : change.nodes;
     const victim = sides.length > 0 && random.chance(0.7) ? random.pick(sides) : random.integer(nodes);
     const [shortest, longest] = BACK_MS;
@@ -223,10 +227,12 @@ function drawInterruptions(random: SimulatedRandom, changes: readonly Fault[], n
   });
 }
 
-/** In one of this many histories, a member is away for a long time. */
+/** In one in this many histories, a member is down for a long time. */
 const ABSENCE_EVERY = 4;
 
-/** Long enough for limited buffers to fill up, and for waiting requests to time out. */
+/**
+ * The range for a long downtime. It is long enough for bounded buffers to fill, and for waiting requests to time out.
+ */
 const ABSENCE_MS = [12_000, 22_000] as const;
 
 function drawAbsence(random: SimulatedRandom, members: number): Fault[] {

@@ -1,4 +1,7 @@
-/** Gives the clients of a plan the habits of real ones: they give up early, send again, and take failed writes back. */
+/**
+ * Makes the clients of a plan behave like real applications: they give up on slow calls, resend unanswered commands,
+ * and undo writes whose outcome is unknown.
+ */
 
 import type { Fault } from "../../../storage/env/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
@@ -7,16 +10,22 @@ import { NOTICED_CUT_MS } from "../checkers/unanswered.ts";
 import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
-/** The share of histories with habits. In the others a write in doubt stays undisturbed, and has time to appear. */
+/**
+ * The share of histories in which clients abort, resend and undo calls. In the other histories, a write with an unknown
+ * outcome is left alone, so it has time to take effect late.
+ */
 const WITH_HABITS = 0.6;
-/** The share of writes that are aborted if they take too long, and the share of these whose client is closed. */
+/** The share of writes that are aborted if slow, and the share of those aborts that close the whole client. */
 const ABORTS = 0.25, CLOSES = 0.2;
-/** The latest abort. The time is drawn on a log scale, because most writes take only a few milliseconds. */
+/** The longest delay before an abort. Delays are chosen on a log scale, because most writes take a few milliseconds. */
 const MAX_ABORT_MS = 200;
-/** The shortest and the longest timeout of an impatient Redis client. Jedis has two seconds, and go-redis three. */
+/** The range for the timeout of an impatient Redis client. Jedis defaults to two seconds, and go-redis to three. */
 const GIVE_UP_MS = [1_000, 3_000] as const;
 
-/** Draws the habits of each client. If there are Redis clients, one node is also cut off from everybody. */
+/**
+ * Chooses how each client reacts to slow and failed calls. If the plan has Redis clients, also adds a network partition
+ * that isolates one node from its peers and from all clients.
+ */
 export function withHabits(plan: Plan, random: SimulatedRandom): Plan {
   if (!random.chance(WITH_HABITS)) return plan;
   const hasRedis = plan.types !== undefined;
@@ -50,7 +59,10 @@ function drawIsolation({ forMs, members, clients }: Plan, random: SimulatedRando
   };
 }
 
-/** The command that takes another one back. It often finds nothing to do, and must still end the failed command. */
+/**
+ * The command with which a client undoes each write whose outcome is unknown. The undo often finds nothing to change,
+ * but it must still prevent the original write from taking effect later.
+ */
 const OPPOSITES: Readonly<Partial<Record<AtomicVerb, AtomicVerb>>> = {
   SADD: "SREM",
   SREM: "SADD",
@@ -63,12 +75,12 @@ const OPPOSITES: Readonly<Partial<Record<AtomicVerb, AtomicVerb>>> = {
   DEL: "SETNX",
 };
 
-/** Returns the call that takes a write back: its opposite, or a write of another value. Null if there is none. */
+/** Returns a call that undoes a write: the opposite command, or an overwrite. Returns null if there is no such call. */
 export function planTakeBack(call: PlannedCall, type: KeyType | undefined): PlannedCall | null {
   const { atMs, key, kind, verb, sloppy } = call;
   const base = { atMs, key, kind, informed: false, quorum: 0, sizeBytes: 0 };
   if (kind === "expire") return base;
-  // A counter has room for only so many different values.
+  // Delete a counter instead of overwriting it, because each write uses up one of a limited number of powers of ten.
   if (type === "counter") return { ...base, kind: "del" };
   if (verb === undefined) return { ...base, kind: "put", ...(sloppy !== undefined && { sloppy }) };
   if (type === "shared" && verb !== "PEXPIRE") return null;

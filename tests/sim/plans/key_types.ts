@@ -1,24 +1,28 @@
 /**
- * Keys that get other calls than `put`, `get` and `delete`. The name of such a key begins with its type, after the tag
- * if it has one. A `counter` is incremented, a `plain` key gets both `set` and `put`, and a `string` gets commands of
- * the Redis port. A `register` and a `number` get only atomic calls, and must be linearizable. So must an `anytype`
- * key, which is a string, a hash, a set, a sorted set or a list at different times. A `shared` key gets atomic changes
- * and plain writes.
+ * The types of keys in a workload. The type determines which calls a key gets, and is the start of the key's name
+ * (after the tag, if any). Keys without a type get only `put`, `get` and `delete`.
  *
- * A reader of a counter gets only a number. To know which writes the number consists of, each write of a counter adds
- * or sets another power of ten. So each digit of the number tells how often one write counts: 1011 contains the first,
- * the second and the fourth write, and in 21 the second one counts twice.
+ * - A `counter` is incremented.
+ * - A `plain` key gets both `set` and `put`.
+ * - A `string` gets Redis commands.
+ * - A `register` or a `number` gets only atomic calls, and must be linearizable.
+ * - An `anytype` key must be linearizable too, and holds a string, hash, set, sorted set or list at different times.
+ * - A `shared` key gets both atomic and non-atomic writes.
+ *
+ * Reading a counter returns only a number. To reveal which writes the number contains, each write adds or sets a
+ * different power of ten. Each digit then tells how often one write was applied: 1011 contains the first, second and
+ * fourth write, and in 21 the second write was applied twice.
  */
 
 import type { Plan } from "./plan.ts";
 
-/** All types of such keys. */
+/** All key types. The comment at the top of this file describes them. */
 export const KEY_TYPES = ["counter", "plain", "string", "register", "number", "shared", "anytype"] as const;
 
 /** One of {@link KEY_TYPES}. */
 export type KeyType = (typeof KEY_TYPES)[number];
 
-/** The prefix of the keys that listings find: the `plain` ones, or all keys of a plan with `isTagged`. */
+/** The key prefix that listings search. `plain` keys have it, and so do all keys of a plan with `isTagged`. */
 export const TAG = "{tag}:";
 
 /** The names of a plan's keys. */
@@ -34,32 +38,37 @@ export function typeOf(name: string): KeyType | undefined {
   return KEY_TYPES.find((type) => name.startsWith(type) || name.startsWith(TAG + type));
 }
 
-/** Whether a key gets only atomic calls. */
+/** Whether a key gets only atomic calls, so that its history must be linearizable. */
 export function isLinearizable(name: string): boolean {
   return ["register", "number", "anytype"].includes(typeOf(name)!);
 }
 
-/** The values that calls write to a `number` are this far apart. Increments never get from one to the next. */
+/** The spacing of the values written to a `number` key. It is so wide that increments never reach the next value. */
 const APART = 1_000_000;
 
-/** The value that the atomic call with this id writes or appends. All such texts have the same size. */
+/**
+ * Returns the unique value that the atomic call `id` writes or appends. All non-numeric values have the same length.
+ */
 export function uniqueValue(key: string, id: number): string {
   return typeOf(key) === "number" ? `${(id + 1) * APART}` : `+v${`${id}`.padStart(5, "0")}`;
 }
 
-/** The written values from which appends, increments or the commands of a collection have made a text. */
+/**
+ * Returns the written values (see {@link uniqueValue}) that a value which was read is derived from, through appends,
+ * increments or collection commands.
+ */
 export function originsOf(key: string, text: string): string[] {
   if (text === "") return [];
   if (typeOf(key) === "anytype") return text.match(/\+v\d+/g) ?? [];
   return typeOf(key) === "number" ? [`${Number(text) - Number(text) % APART}`] : text.split(/(?=\+)/);
 }
 
-/** The number that write `n` adds to a counter, or sets it to. */
+/** Returns the power of ten that the `n`th write to a counter adds or sets. */
 export function amountOf(n: number): string {
   return `${Number(`1e${n}`)}`;
 }
 
-/** Returns the amounts that a number consists of. If it is something else, returns it unchanged. */
+/** Splits a counter's value into the powers of ten that it is the sum of. A non-numeric text is returned unsplit. */
 export function amountsIn(text: string): string[] {
   const [, zeros] = /^1e\+(\d+)$/.exec(text) ?? [];
   const digits = zeros === undefined ? text : `1${"0".repeat(Number(zeros))}`;

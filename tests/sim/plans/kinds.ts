@@ -1,6 +1,6 @@
 /**
- * The kinds of histories. A mixed history has a little of everything. Every other kind combines certain problems
- * that seldom coincide by chance.
+ * The kinds of histories that the simulator generates. A `mixed` history has a little of everything. Each other kind
+ * deliberately combines faults and calls that seldom coincide by chance.
  *
  * To add a kind, name it in {@link KIND_NAMES}, describe it in {@link KINDS}, and let {@link drawKind} choose it.
  */
@@ -43,13 +43,13 @@ export type KindName = (typeof KIND_NAMES)[number];
 
 /** How to make plans of one kind. */
 export interface HistoryKind {
-  /** A description for people. */
+  /** The description that `--help` shows. */
   readonly what: string;
-  /** Use all of these kinds of faults, and no others. Default: the same as in a mixed history. */
+  /** Inject all of these kinds of faults, and no others. By default, faults are chosen as in a `mixed` history. */
   readonly faults?: readonly FaultKind[];
-  /** Whether half of these histories use another engine than the default. */
+  /** If true, half of the histories of this kind use a storage engine other than the default. */
   readonly hasAnyEngine?: boolean;
-  /** Turns a drawn plan into one of this kind. */
+  /** Turns a generic random plan into a plan of this kind. */
   readonly adjust?: (plan: Plan, random: SimulatedRandom) => Plan;
 }
 
@@ -91,26 +91,29 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   machines: { what: "the nodes of a machine fail, join and leave together", adjust: withMachines },
 };
 
-/** If no kind is asked for, one of this many histories has several nodes on a machine. */
+/**
+ * One in this many histories runs several nodes per machine, unless the user chooses a kind. {@link drawKind} tries the
+ * kinds in the order of these constants, so each later share applies only to the histories that remain.
+ */
 const MACHINES_EVERY = 4;
-/** One of this many of the others has atomic calls. */
+/** One in this many of the remaining histories tests atomic calls. */
 const ATOMIC_EVERY = 6;
-/** One of this many of the others has counters and strings. */
+/** One in this many of the remaining histories tests counters and Redis strings. */
 const TYPES_EVERY = 6;
-/** One of this many of the others has two members that lose their stores. */
+/** One in this many of the remaining histories has two members that lose their data. */
 const LOSERS_EVERY = 20;
-/** One of this many of the others has sliding sessions. */
+/** One in this many of the remaining histories tests sessions whose time to live is extended. */
 const SESSIONS_EVERY = 15;
-/** One of this many of the others runs in three zones. */
+/** One in this many of the remaining histories runs in three zones. */
 const ZONES_EVERY = 10;
-/** One of this many of the others has tiny limits. */
+/** One in this many of the remaining histories has tiny resource limits, so that calls must wait. */
 const LIMITS_EVERY = 4;
-/** One of this many of the others has one tag for all keys. */
+/** One in this many of the remaining histories tests `list`, with the same tag on all keys. */
 const LISTS_EVERY = 4;
-/** Half of the others are of these kinds. */
+/** Half of the histories that remain after all the choices above get one of these kinds. The other half is `mixed`. */
 const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
 
-/** Draw the kind of a history for which none was asked. */
+/** Chooses a random kind of history. Used when the user has not specified one. */
 export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("machines").integer(MACHINES_EVERY) === 0) return "machines";
   if (random.fork("atomic").integer(ATOMIC_EVERY) === 0) return "atomic";

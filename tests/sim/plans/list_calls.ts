@@ -1,6 +1,6 @@
 /**
- * Histories of `list`. All keys have one tag, and all three kinds of calls write them. Clients list parts of the tag,
- * continue each other's listings, and write with the contexts of the entries.
+ * Plans histories that test `list`. All keys share one tag, and get plain writes, compare-and-sets or increments.
+ * Clients list ranges of these keys, continue each other's listings, and write with the contexts that listings return.
  */
 
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
@@ -10,11 +10,11 @@ import { keysOf, type KeyType, TAG } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 import { withTypes } from "./typed_calls.ts";
 
-/** Here only `compareAndSet` writes the shared keys. */
+/** The key types in these histories. Unlike elsewhere, `shared` keys are written only with `compareAndSet`. */
 const TYPES: readonly KeyType[] = ["plain", "shared", "plain", "counter", "plain"];
-/** The share of the remaining reads that become listings, and of listings that continue another client's. */
+/** The share of reads that are turned into listings, and the share of listings that continue from another's cursor. */
 const LISTINGS = 0.6, CONTINUED = 0.4;
-/** The share of writes with a context that come right after a listing. */
+/** The share of writes with a context that are preceded by a listing, so that they use the listing's context. */
 const AFTER_LISTING = 0.5;
 /** The share of plain values that expire. */
 const EXPIRING = 0.25;
@@ -45,7 +45,7 @@ function typedCall(call: PlannedCall, type: KeyType, random: SimulatedRandom): P
     const verb = kind === "get" ? "get" : "compareAndSet";
     return { ...call, kind: "atomic", verb, informed: true, deletes: kind === "del" };
   }
-  // A third of the plain keys gets overwrites, a third gets writes with a context, and a third gets both.
+  // Depending on its index, a plain key gets only overwrites, only writes with a context, or a mix of both.
   const informed = [false, true, call.informed][key % 3]!;
   return { ...call, informed, ...(kind === "put" && random.chance(EXPIRING) && { ttlMs: ttlOf(random) }) };
 }
@@ -53,7 +53,7 @@ function typedCall(call: PlannedCall, type: KeyType, random: SimulatedRandom): P
 function drawQuery(keys: readonly string[], random: SimulatedRandom): ListQuery {
   const prefix = random.chance(0.7) ? TAG : random.pick(keys).slice(0, -1);
   const within = keys.filter((key) => key.startsWith(prefix));
-  // A bound is a key, or lies between two keys.
+  // A range bound is either an existing key or, with "!" appended, a string that sorts between two keys.
   const drawBound = () => random.pick(within) + random.pick(["", "", "!"]);
   const [from, to] = [drawBound(), drawBound()].sort() as [string, string];
   return {

@@ -1,10 +1,11 @@
 /**
- * Histories of machines with several nodes. These nodes share a host name, a clock and a disk. They lose power, are cut
- * off and are lost together, and operators add, replace and remove all of them in one change. A wide change adds or
- * removes two or three machines at once.
+ * Plans histories in which each machine runs several nodes. These nodes share a host name, a clock and a disk. They
+ * lose power, are partitioned from the network and are lost together, and operators add, replace or remove them all in
+ * one membership change. A "wide" change adds or removes two or three machines at once.
  *
- * If each machine is a zone, one machine may lose its data. Without zones it may hold two replicas of a key. Then only
- * one node loses data, unless every write needs all three replicas. The loss of two machines needs both.
+ * If each machine is a zone, one machine may lose its data. Without zones, a machine may hold two replicas of a key, so
+ * only a single node loses data, unless every write needs all three replicas. Two machines are lost only if there are
+ * zones and every write needs all three replicas.
  */
 
 import {
@@ -20,42 +21,47 @@ import { withAtomicCalls } from "./atomic_calls.ts";
 import type { Plan } from "./plan.ts";
 import { withTypes } from "./typed_calls.ts";
 
-/** These histories have more nodes than others, so they are shorter. Noticing a loss takes a few seconds. */
+/**
+ * These histories are shorter than others, because they simulate more nodes. Each replacement of a machine extends the
+ * history by `NOTICE_MS`, the time that the cluster needs to notice the loss.
+ */
 const FOR_MS = 16_000, NOTICE_MS = 5_000;
-/** The host of each node. Any two machines have a majority of the nodes. */
+/**
+ * The placements of nodes on machines: each letter is the host of one node. Any two machines hold a majority of nodes.
+ */
 const LAYOUTS = ["abcab", "abcab", "abcabc"];
-/** One machine has a majority of the nodes, but only one of three clocks. */
+/** A placement in which machine `a` holds a majority of the nodes, but only one of the three clocks. */
 const LOPSIDED = "abcaa";
 const ZONED_SHARE = 0.75;
 const WIDE_SHARE = 0.4;
-/** The hosts of the nodes that stay in a wide change, and of those that come or go. */
+/** Placements for changes of several machines at once: the nodes that stay, and the nodes that join or leave. */
 const WIDE_BASES = ["abc", "abc", "abcab"], WIDE_EXTRAS = ["de", "def", "def", "dede", "defd"];
-/** The earliest and the latest start of a membership change, and how long its partitions usually move. */
+/** The range for the start of a membership change, and how long it usually takes to move the partitions. */
 const CHANGE_MS = [2_000, 6_000] as const, MOVING_MS = 1_500;
 
-/** Every history has these faults. They leave a disk as it was synced. */
+/** The outages that occur in every history of this kind. They never destroy data that was synced to disk. */
 const OUTAGES = ["power-cut", "two-way-partition"] as const;
 const OUTAGE_MS = [300, 5_000] as const;
-/** The share of the changes that meet a nearly full disk, and the most space that it has left. */
+/** The share of membership changes during which a disk is nearly full, and the maximum free space on that disk. */
 const FULL_DISK_SHARE = 0.3, MAX_LEFT_BYTES = 10_000;
 const OTHER_KINDS = FAULT_KINDS.filter((kind) =>
   !MEMBERSHIP.has(kind) && kind !== "address-change" && kind !== "empty-restart"
 );
-/** These faults hit all nodes of a machine. The others hit one process. */
+/** The faults that affect all nodes of a machine at once. Other faults affect individual processes. */
 const MACHINE_WIDE: ReadonlySet<FaultKind> = new Set([
   ...["one-way-partition", "two-way-partition", "majority-partition", "power-cut", "pause", "stop"] as const,
   ...["clock-skew", "clock-jump", "clock-drift", "slow-disk", "no-space", "volume-outage", "wipe"] as const,
 ]);
 
-/** The machines of a history, and what operators do with them. */
+/** The machines of a history, and the membership changes that operators apply to them. */
 interface Fleet {
-  /** One letter for each node: its host. */
+  /** The host of each node, as one letter per node. */
   readonly hosts: string;
-  /** One letter for each node: its zone, if the history has zones. Default: its host. */
+  /** The zone of each node, as one letter per node. Defaults to `hosts`, and is ignored in histories without zones. */
   readonly zones?: string;
   readonly members: number;
   readonly changes: readonly Fault[];
-  /** Whether only two machines may be left. Then one of them has half of the clocks and of the votes. */
+  /** Whether the cluster may shrink to two machines, so that one machine has half of the clocks and of the votes. */
   readonly leavesTwo?: boolean;
   /** Whether two machines may be lost at once. */
   readonly losesTwo?: boolean;
@@ -105,21 +111,21 @@ function drawSteady(layout: string, _atMs: number, random: SimulatedRandom): Fle
   return { hosts, members: hosts.length, changes: [] };
 }
 
-/** The nodes of a fourth machine are staged, and then filled. */
+/** Adds a fourth machine, `d`. Its nodes first join without data, and a rebalance then moves partitions to them. */
 function drawGrowth(layout: string, atMs: number, random: SimulatedRandom): Fleet {
   const hosts = `${layout}dd`;
   const changes = [faultOf("join", atMs, nodesOn(hosts, "d"))];
   return disturb({ hosts, members: layout.length, changes }, atMs + 50, random);
 }
 
-/** The fourth machine leaves, or is lost and removed. */
+/** Removes the fourth machine, `d`. It either leaves gracefully, or is lost and then force-removed. */
 function drawShrinking(layout: string, atMs: number, random: SimulatedRandom): Fleet {
   const hosts = `${layout}dd`, kind = random.chance(0.7) ? "leave" : "force-remove";
   const fleet = { hosts, members: hosts.length, changes: [faultOf(kind, atMs, nodesOn(hosts, "d"))] };
   return kind === "leave" ? disturb(fleet, atMs, random) : fleet;
 }
 
-/** Most changes of the machine `d` are cancelled, or meet the loss of this machine or of another one. */
+/** Usually disrupts the join or leave of machine `d`, by cancelling it or by losing machine `a` or `d` during it. */
 function disturb(fleet: Fleet, fromMs: number, random: SimulatedRandom): Fleet {
   const atMs = fromMs + random.between(0, MOVING_MS);
   if (random.chance(0.3)) return fleet;
@@ -131,14 +137,14 @@ function disturb(fleet: Fleet, fromMs: number, random: SimulatedRandom): Fleet {
   return { ...fleet, changes: [...fleet.changes, loss], leavesTwo: host === "a" };
 }
 
-/** The machine `a` is lost, and replaced at its old addresses or at new ones. The new machine may be lost, too. */
+/** Loses machine `a`, and replaces it at its old addresses or at new ones. The replacement may then be lost, too. */
 function drawReplacement(layout: string, atMs: number, random: SimulatedRandom): Fleet {
   const members = layout.length, heirs = [members, members + 1];
   const replace = (atMs: number, lost: readonly number[], firstHeir: number) =>
     lost.map((node, index) => faultOf("replace", atMs, [node, firstHeir + index]));
   const hosts = layout + random.pick(["aa", "dd"]), zones = `${layout}aa`;
   const changes = replace(atMs, nodesOn(layout, "a"), members);
-  // In another zone, the nodes are replaced one after the other.
+  // The new machine may be in a different zone than the lost one. Its nodes then replace the old ones one at a time.
   if (random.chance(0.5)) return { hosts, zones: random.pick([zones, hosts]), members, changes };
   const againMs = atMs + random.between(500, NOTICE_MS);
   if (random.chance(0.3)) {
@@ -149,7 +155,10 @@ function drawReplacement(layout: string, atMs: number, random: SimulatedRandom):
   return { hosts: hosts + random.pick([hosts.slice(-2), "ee"]), zones: `${zones}aa`, members, changes };
 }
 
-/** Two or three machines join or leave at once, and up to two machines are lost meanwhile. Or two are force-removed. */
+/**
+ * Lets two or three machines join or leave at once, while up to two machines are lost. Sometimes it just force-removes
+ * two machines at once instead.
+ */
 function drawWideChange(atMs: number, random: SimulatedRandom): Fleet {
   const base = random.pick(WIDE_BASES), extra = random.pick(WIDE_EXTRAS), hosts = base + extra;
   if (random.chance(0.15) && hasMajorityWithout(hosts, "de")) {
@@ -163,7 +172,7 @@ function drawWideChange(atMs: number, random: SimulatedRandom): Fleet {
     hasMajorityWithout(hosts, lost) && hasMajorityWithout(hosts.slice(0, members), lost)
   );
   const lost = random.pick(survivable);
-  // The nemesis delays the following faults until the change has begun.
+  // The faults below can be scheduled 1 ms after the change, because the fault injector holds them until it has begun.
   if (lost === "" && random.chance(0.5)) {
     changes.push(faultOf("cancel-change", atMs + 1, [0]));
   }
@@ -187,7 +196,7 @@ function hasMajorityWithout(hosts: string, lost: string): boolean {
   return 2 * nodesOn(hosts, lost).length < hosts.length;
 }
 
-/** During some changes, the nodes of a machine compete for the last bytes of its disk. */
+/** Sometimes fills a machine's disk during a membership change, so that its nodes compete for the last free bytes. */
 function drawFullDisk({ hosts, changes: [change] }: Fleet, random: SimulatedRandom): Fault[] {
   if (change === undefined || !random.chance(FULL_DISK_SHARE)) return [];
   const nodes = nodesOn(hosts, random.pick([...hosts]));
@@ -198,7 +207,10 @@ function drawFullDisk({ hosts, changes: [change] }: Fleet, random: SimulatedRand
   }];
 }
 
-/** Machines lose power or are cut off: one while partitions move, or several if the members do not change. */
+/**
+ * Generates power cuts and network partitions of whole machines. If there is a membership change, there are two such
+ * outages, one of them close to the change. Otherwise there are four.
+ */
 function drawOutages({ hosts, changes: [change] }: Fleet, random: SimulatedRandom): Fault[] {
   const times = Array.from({ length: change ? 1 : 4 }, () => random.integer(FOR_MS));
   if (change) {
@@ -212,7 +224,7 @@ function drawOutages({ hosts, changes: [change] }: Fleet, random: SimulatedRando
   }));
 }
 
-/** Draws faults as in a mixed history, and spreads them over the machines that they hit. */
+/** Generates faults as for a `mixed` history, and extends each machine-wide fault to all nodes of one machine. */
 function drawOthers(
   { hosts, changes, leavesTwo }: Fleet,
   isZoned: boolean,
@@ -220,7 +232,8 @@ function drawOthers(
 ): Fault[] {
   const hasBigMachine = leavesTwo || hosts === LOPSIDED;
   const mayLose = !changes.some(({ kind }) => FAULTS[kind].loses);
-  // With all kinds at once, a change would seldom begin before everything heals.
+  // If there is a membership change, use only some kinds of faults. With all of them, the change would seldom get
+  // started before the faults heal.
   const kinds = OTHER_KINDS.filter((kind) =>
     kind === "clock-skew" || kind === "clock-jump"
       ? !leavesTwo
@@ -230,7 +243,8 @@ function drawOthers(
     const { kind } = fault;
     if (!MACHINE_WIDE.has(kind) || FAULTS[kind].loses && !isZoned) return fault;
     const nodes = nodesOn(hosts, hosts[random.pick(fault.nodes)]!);
-    // Nodes that keep a majority cannot notice that they are cut off, which `unanswered.ts` would demand.
+    // Partition a large machine only from its peers (`amount: 0`), and not from the clients. Its nodes may keep a
+    // majority and so not notice the partition, but `checkers/unanswered.ts` expects a fully isolated node to notice.
     return { ...fault, nodes, ...hasBigMachine && kind.endsWith("-way-partition") && { amount: 0 } };
   });
 }

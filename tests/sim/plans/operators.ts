@@ -1,10 +1,10 @@
 /**
- * Histories in which operators change the members all the time. Several operators do so at once, while messages are
- * lost and members do not answer. Clients write just enough data for partitions to have something to move.
+ * Plans histories in which several operators change the membership concurrently, while messages are lost and members
+ * stop responding. Clients write just enough data for partition moves to have something to copy.
  *
- * One vote can choose two rings only if two members propose different rings, and one of them goes silent between
- * the phases of its ballot. So votes take long in these histories, because disks are slow. And the faults hit the
- * members that propose.
+ * The aim is to provoke a Paxos vote that chooses two different rings. That could happen only if two members propose
+ * different rings, and one of them falls silent between the phases of its ballot. So slow disks prolong the votes, and
+ * the faults target the members that propose.
  */
 
 import { type Fault, type FaultKind, FAULTS } from "../../../storage/env/simulated/faults.ts";
@@ -14,18 +14,15 @@ import type { Plan } from "./plan.ts";
 /** How many members may leave, and how many machines may join. */
 const LEAVERS = 2;
 const NEWCOMERS = 2;
-/**
- * The shortest and the longest time between two rounds of changes. All changes of a round begin
- * within {@link TOGETHER_MS}.
- */
+/** The range for the interval between rounds of membership changes. A round's changes start within `TOGETHER_MS`. */
 const ROUND_MS = [1_500, 4_000] as const;
 const TOGETHER_MS = 1_500;
-/** The shortest and the longest duration of a sync. A vote takes a few syncs. */
+/** The range for the duration of an fsync. Slow syncs prolong votes, because a vote needs several of them. */
 const SYNC_MS = [5, 200] as const;
-/** Clients make only one of this many of the calls that were drawn. */
+/** Only one in this many of the generated calls is kept, because these histories need little data. */
 const CALL_EVERY = 4;
 
-/** Faults that silence one member, and faults that affect all messages. */
+/** `SILENCES` are faults that make one member unresponsive, and `NOISES` are faults that affect all messages. */
 const SILENCES = ["kill", "power-cut", "pause", "one-way-partition", "two-way-partition"] as const;
 const NOISES = [
   "message-loss",
@@ -34,12 +31,14 @@ const NOISES = [
   "message-duplication",
   "message-reordering",
 ] as const;
-/** The shortest and the longest duration of these faults. */
+/** The range for the duration of the faults that disrupt a round of membership changes. */
 const OBSTACLE_MS = [50, 3_000] as const;
-/** Faults of all messages are this many times as severe as in other histories, and this many times as short. */
+/**
+ * Message faults (`NOISES`) are made this many times more severe than in other histories, and shorter by this factor.
+ */
 const WORSE = 5;
 
-/** Keep some of the clients' calls, and replace all faults by operators and faults that disturb them. */
+/** Thins out the calls of a plan, and replaces its faults with membership changes and faults that disrupt them. */
 export function withOperators(plan: Plan, random: SimulatedRandom): Plan {
   const members = Math.max(3, plan.quorum.n) + LEAVERS;
   const nodes = members + NEWCOMERS;
@@ -53,7 +52,7 @@ export function withOperators(plan: Plan, random: SimulatedRandom): Plan {
   const syncMs = random.between(...SYNC_MS);
   for (const node of everyone) push("slow-disk", 0, [node], plan.forMs, syncMs);
 
-  // If a machine is lost, no change is cancelled, because then the lost machine would have to be removed again.
+  // If a machine is lost, no membership change is cancelled, because the machine would then have to be removed again.
   const loss = random.chance(0.5)
     ? random.pick(["force-remove", "replace", "replace-running"] as const)
     : null;

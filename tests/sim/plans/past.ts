@@ -1,23 +1,26 @@
-/** Decides which histories begin with a past (`../past.ts`), and which of their faults aim at it. */
+/** Decides which histories begin with old data (a "past", see `../past.ts`), and which disk faults target that data. */
 
 import { type Fault, FAULTS } from "../../../storage/env/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan } from "./plan.ts";
 
-/** The share of histories with a past, among those in which it matters. The others test new and empty clusters. */
+/** Of the histories for which old data matters, this share begins with it. The others test new, empty clusters. */
 const PAST_SHARE = 2 / 3;
 
-/** Whether a plan has damage, restores or membership changes. */
+/** Whether old data matters for a plan, which is the case if it has disk damage, restores or membership changes. */
 export function needsPast({ faults }: Plan): boolean {
   return faults.some(({ kind }) => FAULTS[kind].loses || FAULTS[kind].isMembership);
 }
 
-/** Gives a past to most of the plans that need one. */
+/** Sets `hasPast` on most of the plans for which old data matters. */
 export function withPast(plan: Plan, random: SimulatedRandom): Plan {
   return needsPast(plan) && random.chance(PAST_SHARE) ? { ...plan, hasPast: true } : plan;
 }
 
-/** Whether a fault hits a block with removal markers instead of a random place. Those with an even `draw` do. */
+/**
+ * Whether a disk fault targets the LSM tree's removal markers for old deleted keys, instead of a random position. Half
+ * of the flipped bits and bad sectors do, namely those whose random number `draw` is even.
+ */
 export function isAimed({ hasPast = false, engine }: Plan, { kind, draw }: Fault): boolean {
   return hasPast && engine === "lsm" && (kind === "bit-rot" || kind === "bad-sector") && draw % 2 === 0;
 }

@@ -1,7 +1,7 @@
 /**
- * A plan contains everything that determines one history, as plain data. A seed gives a plan, and a plan gives a
- * history. Both steps are functions: the same input gives the same output. Leaving out one part of a plan does not
- * change the others. So the plan of a failure can be reduced (`shrink.ts`), written to a file, and played again.
+ * A plan is plain data that determines one history: the cluster, the clients' calls and the faults. A seed yields a
+ * plan, and a plan yields a history. Both steps are deterministic. Removing one part of a plan leaves the other parts
+ * unchanged, so a failing plan can be shrunk (`shrink.ts`), written to a file, and replayed.
  */
 
 import type { Tuning } from "../../../actors/node/tuning.ts";
@@ -19,97 +19,100 @@ import { withPast } from "./past.ts";
 /** One call of a client. */
 export interface PlannedCall {
   /**
-   * When the call is made, in milliseconds after the start. It is later if the client's previous call
-   * has not ended.
+   * When the call is due, in milliseconds after the start. It is delayed while the client's previous call is in flight.
    */
   readonly atMs: number;
   /** The kind of call. `add` increments a counter, and `expire` changes when a string or a counter expires. */
   readonly kind: "get" | "put" | "del" | "add" | "list" | "expire" | "atomic";
-  /** Which call of the kind `atomic` this is. */
+  /** The command or method to call, if `kind` is "atomic". */
   readonly verb?: AtomicVerb;
   /** Whether a compare-and-set deletes the key. */
   readonly deletes?: boolean;
   /** The options of a listing. Default: it lists all keys. */
   readonly query?: ListQuery;
-  /** Whether a listing takes the options and the cursor of another client's latest unfinished one, if there is any. */
+  /** Whether a listing continues the latest unfinished listing of another client, if any, with its query and cursor. */
   readonly continues?: boolean;
-  /** The number of the key. */
+  /** The index of the key among the plan's keys. */
   readonly key: number;
   /** Whether the call uses the context of this client's last read of the key. */
   readonly informed: boolean;
-  /** R or W of this call; 0 for the cluster's default. */
+  /** The call's read or write quorum (R or W); 0 for the cluster's default. */
   readonly quorum: number;
   /** The size of the value, in bytes. */
   readonly sizeBytes: number;
-  /** Whether fallbacks count for this call; absent: the cluster's default. */
+  /** Whether the call uses a sloppy quorum, in which fallback nodes count. If absent, the cluster's default applies. */
   readonly sloppy?: boolean;
-  /** The value expires after this time. Absent: it never expires, or an updated value keeps its expiry. */
+  /**
+   * The time to live of the written value. If absent, the value never expires, except that `update` keeps the old
+   * expiry.
+   */
   readonly ttlMs?: number;
-  /** Whether a read uses the other port: the native port for a string, the Redis port for a counter. */
+  /** Whether a read uses the key's less usual protocol: the native one for a Redis string, and Redis for a counter. */
   readonly isCrossed?: boolean;
-  /** Send a context of another key, or a damaged one; absent: send no bad context. */
+  /** Makes a write send an invalid context: that of another key ("foreign"), or a corrupted one ("damaged"). */
   readonly badContext?: "foreign" | "damaged";
-  /** The native client aborts the write after this time. */
+  /** The native client aborts the write if it has not completed after this time. */
   readonly abortMs?: number;
-  /** Whether the client is closed at that time instead. A new client makes the next call. */
+  /**
+   * Whether the whole client is closed after `abortMs`, instead of aborting the write. A new client then takes over.
+   */
   readonly closes?: boolean;
-  /** The Redis client gives up on a silent node after this time. Default: after the node's own deadline. */
+  /** How long the Redis client waits for a reply. By default, it waits until just after the node's own deadline. */
   readonly giveUpMs?: number;
-  /** Whether the Redis client sends the command again, to another node, if it has got no answer. */
+  /** Whether the Redis client resends the command to another node if it gets no reply. */
   readonly resends?: boolean;
-  /** Whether the client takes the write back if it was in doubt. */
+  /** Whether the client tries to undo the write if its outcome is unknown, for example with SREM after SADD. */
   readonly takesBack?: boolean;
 }
 
 /** Everything that determines one history. */
 export interface Plan {
-  /**
-   * The seed of the plan. It also decides what is not planned, for example delays, ids, and what a crash
-   * leaves on disk.
-   */
+  /** Seeds all randomness that the plan does not spell out, such as delays, ids, and what a crash leaves on disk. */
   readonly seed: number;
   /** The kind of history. Default: "mixed". */
   readonly kind?: KindName;
   /** The number of nodes. */
   readonly nodes: number;
-  /** How many nodes are members when the clients begin. Each other node joins if a `join` fault says so. */
+  /** How many nodes are members at the start. The other nodes join only if a fault such as `join` adds them. */
   readonly members: number;
   /** The host of each node. Default: each node has its own machine. */
   readonly hosts?: readonly string[];
-  /** The zone of each node: the name of its machine, or of the one that this has replaced. Default: none. */
+  /** The zone of each node, named after its machine or after the machine that it replaces. Default: no zones. */
   readonly zones?: readonly string[];
-  /** The round trips between three zones: a and b, a and c, b and c. Default: there are no zones. */
+  /** The round-trip times between three distant zones, in the order a-b, a-c, b-c. Default: no distant zones. */
   readonly roundTripsMs?: readonly number[];
   /** The storage engine. */
   readonly engine: EngineName;
   /** The number of partitions. Default: {@link PARTITIONS}. */
   readonly partitions?: number;
   /**
-   * The most keys that a node reads from its engine at once, and therefore copies, lists or delivers at once.
-   * Default: as in real nodes.
+   * The maximum number of keys in one engine scan, and thus in one batch that a node copies, lists or delivers.
+   * Default: as in production.
    */
   readonly pageKeys?: number;
-  /** How long a read of a disk takes if it misses the page cache, and how many do. Default: reads take no time. */
+  /**
+   * The latency of a disk read that misses the page cache, and the percentage that miss. Default: reads take no time.
+   */
   readonly reads?: { readonly ms: number; readonly missPercent: number };
-  /** The limits at which calls wait. Default: as in real nodes. */
+  /** Overrides for the resource limits that make calls wait. Default: as in production. */
   readonly limits?:
     & Pick<
       Tuning,
       "largeWriteBytes" | "largeReadBytes" | "shortStepWork" | "requestsBytes" | "admittedCalls"
     >
     & {
-      /** How long a store refuses all writes after some of its large ones, as if its backlog were full. */
+      /** After some large writes, a store rejects all writes for this long, as if its backlog were full. */
       readonly backlogMs?: number;
     };
-  /** Whether every acknowledgement is compared with the disks; see `durability.ts`. Default: false. */
+  /** Whether to verify at each acknowledgement that the write is on disk (`checkers/durability.ts`). Default: false. */
   readonly isWatched?: boolean;
   /** Whether the cluster begins with collected tombstones and older versions; see `../past.ts`. Default: false. */
   readonly hasPast?: boolean;
   /** The number of replicas, and the default R and W. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number };
-  /** Whether fallbacks may take writes for replicas that are away. */
+  /** Whether quorums are sloppy by default, so that fallback nodes accept writes for replicas that are down. */
   readonly sloppy: boolean;
-  /** How many bytes of hints each node may keep; 0 for the limit of real nodes. */
+  /** How many bytes of hints each node may keep; 0 for the production limit. */
   readonly hintBytes: number;
   /** The number of keys. */
   readonly keys: number;
@@ -125,11 +128,11 @@ export interface Plan {
   readonly replaces?: boolean;
   /** The faults, in order. */
   readonly faults: readonly Fault[];
-  /** The minimum duration of clients and faults, in simulated milliseconds. */
+  /** How long the phase with calls and faults lasts at least, in simulated milliseconds. All faults heal afterwards. */
   readonly forMs: number;
 }
 
-/** Options for drawing a plan. The seed decides everything else. */
+/** Options for generating a plan. Whatever they leave open is chosen at random from the seed. */
 export interface PlanOptions {
   /** The kind of history. Default: "mixed" if `faults` is given, otherwise drawn from the seed. */
   readonly kind?: KindName;
@@ -139,37 +142,34 @@ export interface PlanOptions {
   readonly ops?: number;
   /** The storage engine. */
   readonly engine?: EngineName;
-  /** Use all of these kinds of faults, and no others. */
+  /** Inject all of these kinds of faults, and no others. */
   readonly faults?: readonly FaultKind[];
-  /** Use none of these kinds of faults. */
+  /** Never inject these kinds of faults. */
   readonly except?: readonly FaultKind[];
 }
 
-/** The number of partitions. It is small, because histories test versions, and a small ring needs less work. */
+/** The default number of ring partitions. Few are enough to test versioning, and a small ring is faster to simulate. */
 export const PARTITIONS = 16;
 
 const MIN_NODES = 3;
 const MAX_NODES = 7;
 const OPS = 200;
-/** In one of this many histories, nodes join at the beginning. */
+/** One in this many histories begins with nodes joining the cluster. */
 const JOIN_EVERY = 2;
-/** In one of this many histories, clients write with `set`, `delete` and `update`. */
+/** In one in this many histories, clients write with `set`, `delete` and `update` instead of `put` with contexts. */
 const REPLACE_EVERY = 2;
-/** One of this many histories has strict quorums. */
+/** One in this many histories uses strict instead of sloppy quorums by default. */
 const STRICT_EVERY = 2;
-/**
- * In one of this many histories, hint stores have room for only {@link SMALL_HINTS} bytes, so that they
- * are soon full.
- */
+/** One in this many histories limits hint stores to {@link SMALL_HINTS} bytes, so that they fill up quickly. */
 const SMALL_HINTS_EVERY = 4;
 const SMALL_HINTS = 600;
-/** One of this many histories has slow reads, unless the caller has chosen the faults. */
+/** One in this many histories has slow disk reads, unless the caller has chosen the faults. */
 const SLOW_READS_EVERY = 3;
 
-/** The engines to draw from, for kinds of histories with `hasAnyEngine`. Half of them get the default engine. */
+/** The engines to choose from for kinds with `hasAnyEngine`. The default engine is repeated, so that half get it. */
 const SOME_ENGINES = ["lsm", "lsm", "bitcask", "memory"] as const;
 
-/** Draw a plan from a seed. */
+/** Generates the random plan for a seed. The same seed and options always give the same plan. */
 export function planOf(seed: number, options: PlanOptions = {}): Plan {
   const { except = [] } = options;
   const random = new SimulatedRandom(`plan/${seed}/kind`);
@@ -189,7 +189,7 @@ function drawReads(random: SimulatedRandom): Pick<Plan, "reads"> {
   return { reads: { ms: random.pick([1, 5, 10]), missPercent: random.pick([20, 50, 100]) } };
 }
 
-/** Draw a plan, before its kind of history adjusts it. */
+/** Generates a generic random plan, which {@link planOf} then adjusts for the kind of history. */
 function drawPlan(seed: number, options: PlanOptions): Plan {
   const random = new SimulatedRandom(`plan/${seed}`);
   const { except = [], ops = OPS, engine = DEFAULT_ENGINE } = options;
@@ -214,9 +214,12 @@ function drawPlan(seed: number, options: PlanOptions): Plan {
 }
 
 /**
- * Whether a plan expects no more than denamo promises. This is so for every plan that is drawn. Nodes may lose data
- * only if there are at least {@link MIN_TO_LOSE} members: one node, one machine if each is a zone, or fewer than W
- * nodes in the kinds `losers` and `machines`. A node and its replacement count as one.
+ * Whether a plan destroys no more data than denamo guarantees to survive. This holds for every generated plan, but not
+ * necessarily for a shrunk or hand-written one.
+ *
+ * Data may be lost only in a cluster of at least {@link MIN_TO_LOSE} members, and only on one node, or on one machine
+ * if each machine is a zone. The kinds `losers` and `machines` may lose data in up to W - 1 such places. A node and its
+ * replacement count as one.
  */
 export function isFair({ kind, quorum, members, faults, zones }: Plan): boolean {
   const placeOf = (node: number) =>

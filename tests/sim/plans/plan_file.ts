@@ -1,6 +1,6 @@
 /**
- * Reads and writes plans as files. The plan of a failure is written, so that it can be played again. A file may
- * have been edited by hand. So every field is checked, and the error names the first one that is wrong.
+ * Reads and writes plans as JSON files, so that a failure can be replayed. Because a file may have been edited by hand,
+ * every field is validated, and the error names the first invalid one.
  */
 
 import {
@@ -27,11 +27,12 @@ import { callsOf, type Plan } from "./plan.ts";
 export const MAX_NODES = 16;
 const MAX_CALLS = 100_000;
 /**
- * The longest duration in a plan. `Cluster.run` limits the time of a history, including everything that follows it.
+ * The largest time or duration that a plan may contain. There must be a limit, because `Cluster.run` limits the
+ * simulated time of a whole history, including its final checks.
  */
 const MAX_MS = 300_000;
 
-/** One day. A value with this time to live does not expire within a history. */
+/** The longest time to live that a plan may contain: one day, which is far longer than any history. */
 const MAX_TTL_MS = 24 * 3_600_000;
 
 const ms = integer(0, MAX_MS);
@@ -104,12 +105,12 @@ const plan = exact({
   forMs: ms,
 });
 
-/** The format of a list of faults for this many machines. */
+/** Returns the schema for the faults of a cluster with this many machines. */
 function faultsOf(machines: number): Schema<readonly Fault[]> {
   return list(faultSchema(machines, ms), MAX_CALLS);
 }
 
-/** Return the text of a plan's file. */
+/** Serializes a plan as the JSON text of its file. */
 export function writePlan(plan: Plan): string {
   return `${JSON.stringify(plan, null, 2)}\n`;
 }
@@ -127,7 +128,7 @@ export function readPlan(text: string): Plan {
     throw new Error(`it is not JSON: ${(error as Error).message}`);
   }
   try {
-    // Old plan files lack these fields.
+    // Supply defaults for the fields that old plan files lack.
     const read = { engine: "memory" as const, sloppy: false, hintBytes: 0, ...schema(plan, value) };
     if (read.members > read.nodes) throw new Error(`members: ${read.members} of ${read.nodes} nodes`);
     const { n, r, w } = read.quorum;
@@ -160,7 +161,7 @@ function byTime<T extends { readonly atMs: number }>(some: readonly T[]): T[] {
   return some.toSorted((a, b) => a.atMs - b.atMs);
 }
 
-/** Describe a plan in a few lines, for people. */
+/** Returns a readable summary of a plan, a few lines long. */
 export function describePlan(plan: Plan): string {
   const { kind = "mixed", nodes, members, engine, keys, timeoutMs, clients, faults, forMs } = plan;
   const { n, r, w } = plan.quorum;

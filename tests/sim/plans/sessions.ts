@@ -1,7 +1,7 @@
 /**
- * Histories with sliding sessions. A string or a counter is written once, with a short time to live. Then a node goes
- * away, and clients extend the time to live or remove it. The node returns after the old time, with a copy that has
- * expired. The value must be read at both ports until the new time has passed.
+ * Plans histories with sliding sessions. A string or a counter is written once, with a short time to live. Then a node
+ * becomes unavailable, and clients extend or remove the time to live. The node returns after the original expiry time,
+ * so its copy has expired. The value must still be readable over both protocols until the new expiry time.
  */
 
 import type { Fault } from "../../../storage/env/simulated/faults.ts";
@@ -11,36 +11,48 @@ import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
 /**
- * All absences of one history are of the same kind. After a pause or a cut the checkers know times of expiry only
- * roughly, so they would judge the kills of the same history less strictly.
+ * The faults that make a node unavailable. Each history uses only one kind: after a pause or a network partition, the
+ * checkers know expiry times only roughly, which would also weaken their checks of kills in the same history.
  */
 const ABSENCES = ["kill", "kill", "pause", "two-way-partition"] as const;
-/** How long a node is away. The others notice a kill at once. A pause or a cut takes them seconds. */
+/**
+ * The ranges for how long a node is unavailable. Peers notice a kill at once, but need several seconds to notice a
+ * pause or a network partition, so those last longer (`SILENT_MS`).
+ */
 const KILLED_MS = [2_000, 4_000] as const;
 const SILENT_MS = [8_000, 11_000] as const;
-/** The time before each absence. */
+/** How long all nodes are available before each outage. */
 const BETWEEN_MS = 3_000;
 /**
- * In this share of histories, messages come late for {@link LATE_MS} after each return. Otherwise anti-entropy usually
- * repairs the few keys of a history before the node looks for expired values. With real data, repair takes longer.
+ * The share of histories in which messages are delayed for {@link LATE_MS} after a node returns. Without the delay,
+ * anti-entropy usually repairs the few keys of a history before the node looks for expired values. With realistic
+ * amounts of data, repair takes longer.
  */
 const LATE = 0.7;
 const LATE_MS = 1_200;
 const DELAY_MS = [100, 400] as const;
-/** Only the first owner of a key deletes it as soon as it has expired. With few nodes, that owner is often away. */
+/**
+ * The cluster sizes to choose from. Only a key's first owner deletes the key as soon as it expires, and in a small
+ * cluster that owner is often the unavailable node.
+ */
 const NODES = [3, 3, 4];
-/** The number of new sessions before each absence. Each has a client of its own, because a call may hang. */
+/**
+ * How many sessions are created before each outage. Each has its own client, so that a hanging call delays no other.
+ */
 const SESSIONS = 8;
-/** The last time to live of a session. It passes during the history, passes long after it, or there is none. */
+/**
+ * The range for a session's extended time to live. Other sessions get `LONG_MS`, which outlasts the history, or have
+ * their time to live removed.
+ */
 const SLIDING_MS = [7_000, 15_000] as const;
 const LONG_MS = 3_600_000;
 /** The share of sessions that a client deletes or overwrites while another client changes their time to live. */
 const RACES = 0.15;
 const READS = 4;
-/** The number of further clients, which make the other calls. */
+/** The number of additional clients, which read and sometimes write the sessions that other clients have created. */
 const VISITORS = 3;
 
-/** Replace the calls and the faults of a plan. The quorums let clients go on while one owner is away. */
+/** Replaces a plan's calls and faults with sessions and outages. With N = 3 and R = W = 2, one owner may be down. */
 export function withSessions(plan: Plan, random: SimulatedRandom): Plan {
   const [kind, nodes] = [random.pick(ABSENCES), random.pick(NODES)];
   const absences: Fault[] = [];
@@ -97,8 +109,8 @@ export function withSessions(plan: Plan, random: SimulatedRandom): Plan {
 type SessionCall = Pick<PlannedCall, "kind" | "atMs" | "ttlMs" | "isCrossed">;
 
 /**
- * Draw the calls of a session's own client, and the visits of other clients. The first time to live ends shortly before
- * the absence `away` does. The last change comes when the other nodes have noticed the absence.
+ * Generates the calls of the client that creates a session, and the calls of other clients (`visits`). The original
+ * time to live ends shortly before the outage `away` does. It is changed after the other nodes have noticed the outage.
  */
 function sessionOf(type: KeyType, away: Fault, forMs: number, random: SimulatedRandom) {
   const during = (from: number, to: number) => away.atMs + away.lastsMs * random.between(from, to);
@@ -109,7 +121,8 @@ function sessionOf(type: KeyType, away: Fault, forMs: number, random: SimulatedR
     ? [{ kind: "put", ...first }]
     : [{ kind: "put", atMs: putMs }, { kind: "expire", ...first }];
   if (type === "counter" && random.chance(0.5)) calls.push({ kind: "add", atMs: putMs });
-  // If the Redis client is connected to the absent node, this read fails, and the client takes another node.
+  // If the Redis client is connected to the unavailable node, this read fails and makes the client switch nodes before
+  // it changes the time to live.
   calls.push({ kind: "get", atMs: during(0, 0.05), isCrossed: type === "counter" });
   calls.push({ kind: "expire", atMs: changeMs, ...random.pick([sliding(), { ttlMs: LONG_MS }, {}]) });
   const later = () => random.between(during(1, 1), forMs);

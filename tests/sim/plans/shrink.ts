@@ -1,16 +1,15 @@
 /**
- * Reduces a history that fails to a small one that still fails.
+ * Shrinks the plan of a failing history to a small plan that still fails.
  *
- * Perhaps five of two hundred calls and sixty faults matter. Naive attempt: leave them out one at a time. To get
- * rid of one of them, this may take as many histories as there are calls and faults. Delta debugging leaves out
- * halves, then quarters, and so on, and begins again after a success. So most of what does not matter is gone after
- * a few steps. In the end, nothing that is left can be left out alone (Zeller and Hildebrandt 2002, "Simplifying
- * and Isolating Failure-Inducing Input", the algorithm `ddmin`). Only its complements are tried here, because a
- * small part of a history hardly ever fails by itself.
+ * Of two hundred calls and sixty faults, perhaps five matter. Removing them one at a time is slow: finding a single one
+ * to remove may take as many simulations as there are calls and faults. Delta debugging removes halves, then quarters,
+ * and so on, and starts over after a success, so most irrelevant steps are gone after a few runs. In the end, no single
+ * remaining step can be removed (Zeller and Hildebrandt 2002, "Simplifying and Isolating Failure-Inducing Input", the
+ * algorithm `ddmin`). Unlike `ddmin`, this module never tries a chunk on its own, because a small part of a history
+ * hardly ever fails by itself.
  *
- * But a history is not a text. If one call is left out, all delays after it are drawn anew. Then a failure that
- * needs an exact moment disappears, although the call had nothing to do with it. So each smaller plan is tried
- * with several seeds.
+ * Removing a call also changes all later random delays. A failure that needs exact timing may then disappear, although
+ * the call had nothing to do with it. So each smaller plan is tried with several seeds.
  */
 
 import type { Plan } from "./plan.ts";
@@ -18,7 +17,7 @@ import { busyClients, earlierEnd, QUICKER, SIMPLER, withCalls, withClients } fro
 
 /** Options of {@link shrink}. */
 export interface ShrinkOptions {
-  /** Returns whether a plan fails in the same way as the first one. */
+  /** Returns whether a plan fails in the same way as the original plan. */
   readonly fails: (plan: Plan) => Promise<boolean>;
   /** The maximum number of plans to try. Default: 500. */
   readonly runs?: number;
@@ -26,9 +25,9 @@ export interface ShrinkOptions {
   readonly atOnce?: number;
   /** How many seeds to try each smaller plan with. Default: 1. */
   readonly chances?: number;
-  /** Returns whether a plan may be tried at all. Default: every plan may. */
+  /** Returns whether a candidate plan is valid. Invalid ones are skipped. By default, all plans are valid. */
   readonly isFair?: (plan: Plan) => boolean;
-  /** Returns whether the time is over. */
+  /** Returns true when the search should stop, for example because its time is up. */
   readonly isOver?: () => boolean;
   /** Receives the progress: the number of plans tried so far, and the smallest one that fails. */
   readonly onProgress?: (runs: number, smallest: Plan) => void;
@@ -40,11 +39,11 @@ export interface Shrunk {
   readonly plan: Plan;
   /** The number of plans tried. */
   readonly runs: number;
-  /** Whether none of the known steps makes the plan smaller. False if there was no time to try them all. */
+  /** True if no known simplification is left that preserves the failure. False if the search was stopped early. */
   readonly isMinimal: boolean;
 }
 
-/** Find the smallest plan that fails in the same way as this one. */
+/** Searches for the smallest plan that fails in the same way as `plan`. */
 export async function shrink(plan: Plan, options: ShrinkOptions): Promise<Shrunk> {
   const search = new Search(plan, options);
   await search.improve(earlierEnd);
@@ -52,7 +51,7 @@ export async function shrink(plan: Plan, options: ShrinkOptions): Promise<Shrunk
   do {
     before = search.smallest;
     await search.thin(before.faults, (plan, faults) => ({ ...plan, faults }));
-    for (const quicker of QUICKER) await search.improve(quicker); // this makes all further histories quicker
+    for (const quicker of QUICKER) await search.improve(quicker); // a shorter history speeds up all later runs
     await search.thin(busyClients(search.smallest), (plan, kept) => withClients(plan, new Set(kept)));
     await search.thin(search.smallest.clients.flat(), (plan, kept) => withCalls(plan, new Set(kept)));
     for (const simpler of SIMPLER) await search.improve(simpler);
@@ -60,7 +59,9 @@ export async function shrink(plan: Plan, options: ShrinkOptions): Promise<Shrunk
   return { plan: search.smallest, runs: search.runs, isMinimal: !search.isOver };
 }
 
-/** A plan to try. `index`: its position in the list of simpler plans. The seeds of one plan share an index. */
+/**
+ * A candidate plan with one seed. `index` is the candidate's position in its list, and is the same for all its seeds.
+ */
 interface Try {
   readonly index: number;
   readonly plan: Plan;
@@ -74,7 +75,7 @@ class Search {
   runs = 0;
   isOver = false;
   readonly #options: ShrinkOptions;
-  /** Plans that did not fail, as JSON text. */
+  /** The JSON texts of the plans that did not fail, so that they are not simulated again. */
   readonly #innocent = new Set<string>();
 
   constructor(plan: Plan, options: ShrinkOptions) {
@@ -82,7 +83,9 @@ class Search {
     this.#options = options;
   }
 
-  /** Leave out as many `items` as possible: first all, then halves, quarters and so on, and at last single ones. */
+  /**
+   * Removes as many `items` as the failure allows. Tries removing all of them, then halves, and so on to single items.
+   */
   async thin<T>(items: readonly T[], keep: (plan: Plan, items: readonly T[]) => Plan): Promise<void> {
     let left = items;
     for (let size = left.length; size > 0;) {
@@ -93,22 +96,25 @@ class Search {
         const found = await this.#first(rests.values().map((nth) => keep(this.smallest, rest(nth))));
         if (found < 0) break;
         left = rest(found);
-        at += found * size; // the items before it are needed
+        at += found * size; // skip the earlier chunks, which the failure needs
         spared++;
       }
-      // An item that was needed before may now be superfluous. So repeat this until a whole round removes nothing.
+      // Halve the chunk size. At size 1, repeat until a pass removes nothing, because each removal may make another
+      // item unnecessary.
       if (size > 1) size = Math.ceil(Math.min(size, left.length) / 2);
       else if (spared === 0) break;
       if (this.isOver) break;
     }
   }
 
-  /** Take the first simpler plan that fails, and repeat this until none fails. */
+  /**
+   * Replaces the smallest plan with its first simplification that still fails, and repeats until none of them fails.
+   */
   async improve(simpler: (plan: Plan) => readonly Plan[]): Promise<void> {
     while (!this.isOver && await this.#first(simpler(this.smallest)) >= 0);
   }
 
-  /** Try plans in order. The first one that fails becomes the smallest. Returns its index, or -1 if none fails. */
+  /** Tries plans in order, and keeps the first failing one as `smallest`. Returns its index, or -1 if none fails. */
   async #first(plans: Iterable<Plan>): Promise<number> {
     let together: Try[] = [];
     for (const candidate of this.#tries(plans)) {
@@ -121,7 +127,7 @@ class Search {
     return await this.#firstOf(together);
   }
 
-  /** Every plan with each of its seeds, without those that are known not to fail. */
+  /** Yields each valid plan once per seed to try, skipping the combinations that are already known not to fail. */
   *#tries(plans: Iterable<Plan>): Generator<Try> {
     const { isFair = () => true } = this.#options;
     let index = 0;

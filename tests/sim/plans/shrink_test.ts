@@ -1,4 +1,4 @@
-/** Shrinking of plans that fail: mostly with invented failures, and once with a real one. */
+/** Tests the shrinking of failing plans. Most tests fake the failure with a predicate; one simulates a planted bug. */
 
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -12,7 +12,7 @@ import { removeSubstitutes, testWithSubstitutes } from "../../../storage/util/te
 import { fault } from "../planted/script.ts";
 import { changeWrites } from "../planted/quorums.ts";
 
-/** An invented failure occurs if a plan has all these faults (given by `draw`) and calls (given by `atMs`). */
+/** A fake failure, which occurs if a plan has all of these faults (identified by `draw`) and calls (by `atMs`). */
 interface Needs {
   readonly faults: ReadonlySet<number>;
   readonly calls: ReadonlySet<number>;
@@ -26,7 +26,7 @@ const CASE = fc.record({
   calls: fc.array(fc.nat(), { maxLength: 5 }),
 });
 
-/** Create a plan in which every call has its own time, and choose the faults and calls that a failure needs. */
+/** Creates a plan whose calls all have distinct times, and picks the faults and calls that the fake failure needs. */
 function made({ seed, ops, faults, calls }: typeof CASE extends fc.Arbitrary<infer T> ? T : never) {
   let dueMs = 0;
   const drawn = planOf(seed, { ops });
@@ -45,7 +45,7 @@ function has({ faults, clients }: Plan, needs: Needs): boolean {
   return needs.faults.isSubsetOf(draws) && needs.calls.isSubsetOf(times);
 }
 
-/** All plans that have one fault or one call less than this one. */
+/** Returns all plans that result from removing a single fault or call from `plan`. */
 function oneLess(plan: Plan): Plan[] {
   return [
     ...plan.faults.map((_, at) => ({ ...plan, faults: plan.faults.toSpliced(at, 1) })),
@@ -64,7 +64,7 @@ Deno.test("a minimized failing test plan has only the faults and calls that the 
     assert(shrunk.isMinimal);
     assertEquals(new Set(shrunk.plan.faults.map(({ draw }) => draw)), needs.faults);
     assertEquals(new Set(shrunk.plan.clients.flat().map(({ atMs }) => atMs)), needs.calls);
-    // Keys of different types cannot become one.
+    // Shrinking merges all keys into one, unless the plan has key types. Then it only drops the unused keys.
     const used = new Set(shrunk.plan.clients.flat().map(({ key }) => key));
     assertEquals(shrunk.plan.keys, shrunk.plan.types ? Math.max(1, used.size) : 1);
     assertEquals([shrunk.plan.nodes, shrunk.plan.members], [1, 1]);
@@ -142,7 +142,8 @@ testWithSubstitutes(
     const LOST = "an acknowledged write is lost";
     const fails = async (plan: Plan) => failsAs(await judge(plan), LOST);
     let plan: Plan;
-    // A read asks only one replica, so the bug shows while a node is cut off, whatever else is drawn.
+    // Search for a failing seed. With R = 1, a read can miss a write that the planted bug acknowledged too early, so
+    // each plan gets a long network partition in addition to its random faults.
     for (let seed = 1;; seed++) {
       const drawn = planOf(seed, {
         nodes: 3,

@@ -10,14 +10,14 @@ export function busyClients({ clients }: Plan): number[] {
 }
 
 /**
- * Keep the calls of these clients only. The other clients stay in the list, because the position of a client
- * decides to which node it connects.
+ * Keeps only the calls of these clients. The other clients stay in the list without calls, because a client's position
+ * determines which node it connects to.
  */
 export function withClients(plan: Plan, busy: ReadonlySet<number>): Plan {
   return { ...plan, clients: plan.clients.map((calls, index) => busy.has(index) ? calls : []) };
 }
 
-/** Keep only these calls. */
+/** Returns the plan with only the calls in `kept`. */
 export function withCalls(plan: Plan, kept: ReadonlySet<PlannedCall>): Plan {
   return { ...plan, clients: plan.clients.map((calls) => calls.filter((call) => kept.has(call))) };
 }
@@ -28,7 +28,7 @@ function mapCalls(plan: Plan, change: (call: PlannedCall) => PlannedCall): Plan 
 
 const ENDS = [1 / 2, 3 / 4, 7 / 8] as const;
 
-/** Cut off the end of the history. Everything before the cut happens as before, so an early failure happens again. */
+/** Truncates a plan at `forMs`. Earlier events are unaffected, so an early failure still occurs. */
 export function cutOff(plan: Plan, forMs: number): Plan {
   return {
     ...plan,
@@ -38,16 +38,16 @@ export function cutOff(plan: Plan, forMs: number): Plan {
   };
 }
 
-/** Cut off a half of the history, a quarter, or less. */
+/** Returns copies of the plan without its last half, quarter or eighth. */
 export function earlierEnd(plan: Plan): Plan[] {
   const ends = ENDS.map((share) => Math.round(plan.forMs * share)).filter((forMs) => forMs < plan.forMs);
   return ends.map((forMs) => cutOff(plan, forMs));
 }
 
-/** Steps that play the same history in less time. Each returns simpler plans, the simplest first. */
+/** Simplifications that shorten a history without removing calls or faults. Each returns candidates, simplest first. */
 export const QUICKER: readonly ((plan: Plan) => Plan[])[] = [shorter, denser];
 
-/** Steps that reduce or simplify what cannot be left out piece by piece. */
+/** Simplifications other than removing calls and faults, such as fewer nodes, fewer keys or default settings. */
 export const SIMPLER: readonly ((plan: Plan) => Plan[])[] = [
   fewerNodes,
   noJoins,
@@ -63,7 +63,7 @@ export const SIMPLER: readonly ((plan: Plan) => Plan[])[] = [
   shorterFaults,
 ];
 
-/** Remove nodes. Their faults are either dropped or moved to the remaining nodes. */
+/** Returns plans with fewer nodes. The faults of removed nodes are either dropped or moved to the remaining nodes. */
 function fewerNodes(plan: Plan): Plan[] {
   return Array.from({ length: plan.nodes - 1 }, (_, index) => index + 1).flatMap((nodes) => {
     const spared = (fault: Fault) => ({ ...fault, nodes: fault.nodes.filter((node) => node < nodes) });
@@ -84,7 +84,7 @@ function fewerNodes(plan: Plan): Plan[] {
   });
 }
 
-/** Make all nodes members from the beginning. */
+/** Returns a plan in which all nodes are members from the start, instead of joining later. */
 function noJoins(plan: Plan): Plan[] {
   if (plan.members === plan.nodes) return [];
   return [{
@@ -98,12 +98,12 @@ function noPast({ hasPast, ...rest }: Plan): Plan[] {
   return hasPast ? [rest] : [];
 }
 
-/** Keep records in memory. */
+/** Returns a plan that uses the simplest storage engine, `memory`. */
 function plainEngine(plan: Plan): Plan[] {
   return plan.engine === "memory" ? [] : [{ ...plan, engine: "memory" }];
 }
 
-/** Use the usual number of partitions, and the usual size of pages. */
+/** Returns plans in which either the number of partitions or the size of scan pages is reset to its default. */
 function usualSizes(plan: Plan): Plan[] {
   const { partitions, pageKeys, ...rest } = plan;
   return [
@@ -112,7 +112,7 @@ function usualSizes(plan: Plan): Plan[] {
   ];
 }
 
-/** Give one of the limits the value that it has in real nodes. */
+/** Returns one plan for each overridden resource limit, in which that limit is reset to its production value. */
 function usualLimits(plan: Plan): Plan[] {
   const entries = Object.entries(plan.limits ?? {});
   return entries.map((_, index) => ({ ...plan, limits: Object.fromEntries(entries.toSpliced(index, 1)) }));
@@ -133,7 +133,7 @@ function simplerQuorum(plan: Plan): Plan[] {
 function fewerKeys(plan: Plan): Plan[] {
   const used = [...new Set(plan.clients.flat().map(({ key }) => key))].sort((a, b) => a - b);
   if (plan.types) {
-    // Keys of different types cannot become one key, so only unused keys are removed.
+    // Keys of different types cannot be merged into one, so only remove the unused keys.
     const kept = used.length === 0 ? [0] : used;
     if (kept.length === plan.keys) return [];
     const types = kept.map((key) => plan.types![key]!);
@@ -155,7 +155,7 @@ function fewerClients(plan: Plan): Plan[] {
   return clients.length < plan.clients.length ? [{ ...plan, clients }] : [];
 }
 
-/** End the history when the last call and the last fault have begun, or when the last fault is over. */
+/** Returns plans that end as soon as the last call or fault has begun, or as soon as the last fault is over. */
 function shorter(plan: Plan): Plan[] {
   const begun = Math.max(
     0,
@@ -166,7 +166,7 @@ function shorter(plan: Plan): Plan[] {
   return [begun, over].filter((forMs) => forMs < plan.forMs).map((forMs) => ({ ...plan, forMs }));
 }
 
-/** Let everything happen in half the time. */
+/** Returns a plan in which all start times and the total duration are halved. */
 function denser(plan: Plan): Plan[] {
   const sooner = <T extends { readonly atMs: number }>(event: T) => ({
     ...event,
@@ -198,7 +198,7 @@ const OPTIONS = [
   "takesBack",
 ] as const;
 
-/** Remove one option from all calls. */
+/** Returns a plan in which no call has `option`, or no plan if the option is not used anyway. */
 function without(plan: Plan, option: (typeof OPTIONS)[number]): Plan[] {
   const isThere = plan.clients.flat().some((call) => call[option] !== undefined);
   return isThere ? [mapCalls(plan, ({ [option]: _, ...call }) => call as PlannedCall)] : [];

@@ -6,12 +6,12 @@ import type { Plan, PlannedCall } from "./plan.ts";
 
 const PLAIN = { informed: false, quorum: 0, sizeBytes: 0 } as const;
 
-/** One of this many calls gets a large value, of up to {@link LARGE_BYTES}. */
+/** One in this many calls gets a large value, of up to {@link LARGE_BYTES}. */
 const LARGE_EVERY = 3;
 const LARGE_BYTES = 100_000;
 
 /**
- * Make some values large. A journal writes them in another way than small ones, and they take several
+ * Makes some values large. The journal writes large values differently from small ones, and they span several disk
  * sectors and pages.
  */
 export function withLargeValues(plan: Plan, random: SimulatedRandom): Plan {
@@ -25,13 +25,13 @@ export function withLargeValues(plan: Plan, random: SimulatedRandom): Plan {
 }
 
 /**
- * The smallest and the largest number of additional keys. They are written after {@link FOUNDED_MS}. By then, all
- * nodes that join at the beginning are members.
+ * The range for the number of keys that {@link withManyPages} adds. They are written after {@link FOUNDED_MS}, when the
+ * joins at the start of a history are complete.
  */
 const MORE_KEYS = [12, 30] as const;
 const FOUNDED_MS = 6_000;
 
-/** Add keys, and use few partitions and small pages. So every loop over pages has several pages to process. */
+/** Adds keys, and uses two partitions and tiny scan pages, so that every loop over pages runs several times. */
 export function withManyPages(plan: Plan, random: SimulatedRandom): Plan {
   const clients = plan.clients.map((calls) => [...calls]);
   const keys = plan.keys + Math.round(random.between(...MORE_KEYS));
@@ -44,17 +44,17 @@ export function withManyPages(plan: Plan, random: SimulatedRandom): Plan {
 }
 
 const BURSTS = 4;
-/** The time between the starts of two bursts. If a member is down for this time, the others notice it. */
+/** The interval between bursts of calls. It is long enough for the cluster to notice that a member is down. */
 const BURST_EVERY_MS = 4_000;
 /** How many calls each client makes in a burst. */
 const BURST_CALLS = 12;
-/** The smallest and the largest value. A burst of them fills several of the small files that simulated nodes have. */
+/** The range of value sizes. One burst of such values fills several of a simulated node's small files. */
 const BURST_BYTES = [200, 3_000] as const;
 
 /**
- * Let all clients write the same few keys at once, several times. Disks are slow then, so that the writes coincide
- * with flushing, compaction and cleaning. Members return during a burst, so that new hints arrive while others are
- * delivered. The power fails in the middle of the last burst.
+ * Makes all clients write the same few keys in several bursts. Disks are slow during a burst, so that the writes
+ * overlap with flushes and compactions. Killed members restart during a burst, so that new hints arrive while others
+ * are being delivered. The power fails in the middle of the last burst.
  */
 export function withBursts(plan: Plan, random: SimulatedRandom): Plan {
   const keys = 1 + random.integer(4);

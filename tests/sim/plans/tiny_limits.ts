@@ -1,8 +1,9 @@
 /**
- * Histories in which calls wait: for admission, for memory, for room in a lane or a store, and for long work.
+ * Plans histories in which calls must wait: for admission, for memory, for room in a store or in a lane (a queue for
+ * large calls), or for their turn to run a long computation.
  *
- * Tiny limits alone are not enough, because only large calls enter a lane, and a few clients seldom meet at one node.
- * So further clients join a history of atomic calls. They write and read large values in bursts.
+ * Tiny limits alone are not enough, because only large calls enter a lane, and a few clients seldom use the same node
+ * at once. So these plans add more clients to a history of atomic calls, which write and read large values in bursts.
  */
 
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
@@ -12,30 +13,41 @@ import type { Plan, PlannedCall } from "./plan.ts";
 const KIB = 1024;
 /** A value of this size makes a call large (`actors/calls/large_calls.ts`). */
 const VALUE_BYTES = 65 * KIB;
-/** A lane has room for one large value, or for two. */
+/** The capacities to choose from for a lane (a queue for large calls). They admit one or two large values at a time. */
 const LANE_BYTES = [1, 1, 150 * KIB];
-/** With these limits nearly every step is long, or the larger steps are, or mostly scripts are. */
+/**
+ * The thresholds to choose from, above which a computation counts as long and is queued. In ascending order, they catch
+ * nearly every computation, only the larger ones, or mostly scripts.
+ */
 const SHORT_STEP_WORK = [1, 200, 1_000];
-/** One request may take 5/8 of the budget. That must suffice for all siblings of a key, or nobody could read it. */
+/**
+ * The memory budgets to choose from. One request may use 5/8 of the budget, which must be enough for all siblings of a
+ * key, or the key would be unreadable.
+ */
 const REQUESTS_BYTES = [768 * KIB, 1024 * KIB];
-/** With a limit of one call, too few calls would meet in a lane. */
+/**
+ * The limits on concurrently admitted calls to choose from. With a limit of one, calls would rarely compete for a lane.
+ */
 const ADMITTED_CALLS = [2, 3];
-/** A refused write is repeated once, a few times, or beyond its first lease. */
+/**
+ * How long a store pretends that its backlog is full. Depending on the duration, a rejected write is retried once, a
+ * few times, or until after its first lease has expired.
+ */
 const BACKLOG_MS = [50, 400, 1_200];
-/** The number of large values that clients put under one key. */
+/** How many clients put a large value under the same key at once, which creates that many siblings. */
 const SIBLINGS = 3;
 
-/** There are more of these clients than nodes, so some of them share a Redis port. */
+/** The number of clients that send the bursts. It exceeds the number of nodes, so that some clients share a node. */
 const BURST_CLIENTS = 9;
-/** The number of bursts of plain calls, and also of atomic calls. */
+/** A plan gets this many bursts of plain calls, and equally many bursts of atomic calls. */
 const BURSTS = 2;
-/** A burst begins at most this long before a fault. */
+/** A burst that is timed to coincide with a fault starts up to this long before the fault. */
 const LEAD_MS = 30;
-/** These verbs replace an earlier large value, so that no key outgrows the memory budget. */
+/** The writes in a burst. Each replaces an earlier large value, so that no key outgrows the memory budget. */
 const WRITES = ["SET", "HSET", "MULTI set", "EVAL set"] as const;
 const READS = ["MULTI reads", "EVAL reads"] as const;
 
-/** Draws tiny limits, and replaces the calls of a plan with calls that reach them. */
+/** Chooses tiny resource limits for a plan, and replaces its calls with calls that hit these limits. */
 export function withTinyLimits(drawn: Plan, random: SimulatedRandom): Plan {
   const plan = withAtomicCalls(drawn, random.fork("atomic"));
   const types = [...plan.types!];

@@ -1,10 +1,11 @@
 /**
- * Histories in which two members lose their stores again and again, at the same time or in turn, while other members
- * join and leave. Every write needs all three replicas. So one of the nodes that acknowledged it keeps its disk, and
- * no acknowledged write may be lost.
+ * Plans histories in which two members repeatedly lose their data, together or in turn, while other members join and
+ * leave. Every write needs all three replicas, so at least one node that acknowledged it keeps its disk, and no
+ * acknowledged write may be lost.
  *
- * In half of these histories the cluster has a past, and most losses are holes in tables instead. A copy with a hole is
- * then repaired while another owner has lost data too, and still no deleted key may return.
+ * In half of these histories, the cluster begins with old data (`../past.ts`), and most faults corrupt a block of an
+ * SSTable instead of wiping the disk. The damaged copy is then repaired while another owner has lost data too, and
+ * still no deleted key may reappear.
  */
 
 import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
@@ -12,20 +13,20 @@ import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { Plan } from "./plan.ts";
 
 /**
- * Nodes 0 and 1 lose their stores. Node 2 may leave, and nodes 4 and 5 join. Node 3 always stays: the leave may
- * overtake both joins, and then only the losers would have copies (seed 9701253).
+ * Nodes 0 and 1 lose their data, node 2 may leave, and nodes 4 and 5 may join. Node 3 always stays, because the leave
+ * may finish before both joins, and otherwise only nodes 0 and 1 would then hold copies (seed 9701253).
  */
 const LOSERS = 2, LEAVER = 2, MEMBERS = 4, NODES = 6;
-/** The shortest and the longest time between two rounds of losses. A round may come with a membership change. */
+/** The range for the interval between two rounds of data loss. A round may also start a membership change. */
 const ROUND_MS = [3_000, 8_000] as const;
-/** The losses of a round happen within this time. Backfills and moves take about as long. */
+/** Both nodes lose their data within this time, which is about as long as a backfill or a partition move takes. */
 const TOGETHER_MS = 3_000;
-/** The shortest and the longest duration of a sync. Slow disks make backfills overlap with the next loss. */
+/** The range for the duration of an fsync. Slow disks make a backfill overlap with the next loss of data. */
 const SYNC_MS = [1, 60] as const;
-/** Each drawn key becomes this many keys. So a lost write is seldom hidden by a later write of its key. */
+/** The calls on each key are spread over this many keys, so that a later write seldom hides a lost one. */
 const SPREAD = 4;
 
-/** Let all writes need three replicas, and replace all faults by losses and membership changes. */
+/** Sets W = N = 3, and replaces the plan's faults with data losses and membership changes. */
 export function withTwoLosers(plan: Plan, random: SimulatedRandom): Plan {
   const faults: Fault[] = [];
   const push = (kind: FaultKind, atMs: number, node: number, lastsMs = 1, amount = 0) =>
@@ -46,7 +47,8 @@ export function withTwoLosers(plan: Plan, random: SimulatedRandom): Plan {
   const hasHoles = plan.engine === "lsm" && holes.chance(0.5);
   for (const [index, fault] of hasHoles ? faults.entries() : []) {
     if (fault.kind !== "wipe" || fault.nodes[0] === 1 && holes.chance(0.5)) continue;
-    // The even `draw` aims at a block. A random bit could destroy a log, and then deleted keys may return.
+    // An even `draw` directs the damage at an SSTable block (see `isAimed`). Damage at a random position could destroy
+    // a log, and deleted keys would then be allowed to reappear.
     faults[index] = { ...fault, kind: "bit-rot", draw: fault.draw & ~1 };
   }
   const clients = plan.clients.map((calls) =>

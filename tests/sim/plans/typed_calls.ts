@@ -6,22 +6,25 @@ import type { KeyType } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 
 const TYPES: readonly KeyType[] = ["counter", "plain", "string"];
-/** The most writes of all counters together. A counter cannot hold 10^308. */
+/**
+ * The maximum number of writes to all counters together. Each write uses the next power of ten, and a counter overflows
+ * at about 10^308. Further writes are turned into reads.
+ */
 const MAX_AMOUNTS = 300;
-/** The share of a counter's writes that are increments, and of a plain key's reads that are listings. */
+/** `INCREMENTS` is the share of counter writes that increment; `LISTINGS` is the share of plain-key reads that list. */
 const INCREMENTS = 0.75;
 const LISTINGS = 0.4;
-/** The share of a string's writes that change only when it expires. Some of them let it never expire. */
+/** The share of a string's writes that change only its time to live. Of these, the share `PERSISTS` removes it. */
 const EXPIRIES = 0.5;
 const PERSISTS = 0.3;
 /** The share of values that expire. */
 const EXPIRING = 0.25;
-/** In half of the histories, replicas list so few keys at a time that a listing has several pages. */
+/** Half of the histories limit a scan to this many keys, so that a listing takes several pages. */
 const PAGE_KEYS = 2;
-/** The Redis port has this timeout for all commands. */
+/** The timeout of all calls. It equals the fixed timeout that the Redis port applies to commands. */
 const TIMEOUT_MS = 5_000;
 
-/** Give each key of a plan one of these types, and change its calls to calls for this type. */
+/** Assigns one of the types in `choice` to each key of a plan, and converts each call to suit its key's type. */
 export function withTypes(plan: Plan, random: SimulatedRandom, choice = TYPES): Plan {
   const offset = random.integer(choice.length);
   const types = Array.from({ length: plan.keys }, (_, key) => choice[(key + offset) % choice.length]!);

@@ -1,4 +1,4 @@
-/** Histories in three data centres. Messages between them take long, and each is cut off once. */
+/** Plans histories that span three distant data centres (zones), each of which is partitioned from the others once. */
 
 import type { Fault } from "../../../storage/env/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
@@ -7,7 +7,10 @@ import { withAtomicCalls } from "./atomic_calls.ts";
 import type { Plan } from "./plan.ts";
 
 const ZONES = ["a", "b", "c"];
-/** In the last layout, one zone is so far away that its nodes do not lead. */
+/**
+ * The round-trip times to choose from, for the zone pairs a-b, a-c and b-c. In the last entry, zone c is so far away
+ * that its nodes do not act as leaders for atomic calls.
+ */
 const ROUND_TRIPS_MS = [[2, 2, 2], [20, 30, 40], [20, 140, 150]];
 
 /** Spreads a plan over the zones. Half of these plans have atomic calls. */
@@ -27,7 +30,7 @@ export function withZones(drawn: Plan, random: SimulatedRandom): Plan {
   return { ...plan, faults, roundTripsMs: random.pick(ROUND_TRIPS_MS) };
 }
 
-/** The options that put the cluster of a plan on its machines and into its zones. */
+/** Returns the cluster options that place a plan's nodes on their machines and in their zones. */
 export function layoutOf(
   { hosts, zones, roundTripsMs }: Plan,
 ): Pick<ClusterOptions, "hosts" | "zones" | "roundTripMs"> {

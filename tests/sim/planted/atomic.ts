@@ -1,5 +1,6 @@
 /**
- * Planted bugs in atomic changes. Histories catch the coarse ones. Each subtle one has a race (`races.ts`).
+ * Planted bugs in atomic changes. Simulated histories catch the obvious bugs. Each subtle bug needs a precise order of
+ * messages, which a scripted race in `races.ts` provides.
  *
  * @module
  */
@@ -26,13 +27,13 @@ import type { Race } from "./race.ts";
 import * as races from "./races.ts";
 import { substituteCreate } from "./versions.ts";
 
-/** In every round two clients put siblings, and a third one changes the key without having read them. */
+/** In every round, two clients `put` concurrent values (siblings). A third client then appends without reading. */
 const BESIDE_SIBLINGS: WrittenPlan = {
   types: ["shared", "shared", "shared"],
   clients: inRounds({ rounds: 3, everyMs: 300 }, [["put"]], [["put"]], [["APPEND", 100]]),
 };
 
-/** Bugs in atomic changes that histories catch. */
+/** The bugs in atomic changes that are obvious enough to show in a simulated history, without a scripted race. */
 export const ATOMIC_BUGS: readonly Bug[] = [
   {
     name: "a compare-and-set does not compare",
@@ -51,13 +52,13 @@ export const ATOMIC_BUGS: readonly Bug[] = [
   },
 ];
 
-/** A known mistake, and the race in which it shows. */
+/** A deliberate bug, and the scripted race in which the linearizability checker must detect it. */
 export interface RaceBug {
   /** What the cluster does wrong. */
   readonly name: string;
-  /** The script. Several bugs may share one. */
+  /** The script of the race that exposes the bug. Several bugs may share a script. */
   readonly race: (race: Race) => Promise<void>;
-  /** Plants the bug. */
+  /** Plants the bug by replacing a function of the nodes. */
   plant(): void;
 }
 
@@ -68,13 +69,19 @@ function countAnyRead(): void {
   );
 }
 
-/** Lets one file take every reading with equal answers for final. */
+/**
+ * Plants a bug in the source file `caller` only: it treats a value as final whenever a majority returns it, even if the
+ * leader of a later term may have missed that value.
+ */
 function trustEqualAnswers(caller: string): void {
   const { isFinal } = readingModule;
   substituteIn(caller, readingModule, { isFinal: (reading) => isFinal({ ...reading, term: NO_TERM }) });
 }
 
-/** Gives each new change another write time than the one that it should inherit. */
+/**
+ * Plants a bug: an atomic change should inherit the write time of the value that it modifies, but gets the time that
+ * `timeOf` returns instead.
+ */
 function inherit(timeOf: (original: WriteTime, wallMs: number) => WriteTime): void {
   substitute(draftModule, ({ createChange }) => ({
     createChange(held, draft, dot, wallMs) {
@@ -90,7 +97,7 @@ function inherit(timeOf: (original: WriteTime, wallMs: number) => WriteTime): vo
   }));
 }
 
-/** Bugs in atomic changes that races catch. */
+/** The subtle bugs in atomic changes, each with the scripted race that exposes it. */
 export const RACE_BUGS: readonly RaceBug[] = [
   {
     name: "a leader keeps its term to itself",

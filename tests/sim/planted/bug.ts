@@ -1,11 +1,12 @@
 /**
- * A planted bug is a known mistake that a test puts into a cluster. It replaces pure functions of the nodes or the
- * clients. The checkers must find the mistake in simulated histories.
+ * A planted bug is a known mistake that a test deliberately puts into a cluster, by replacing functions of the nodes or
+ * the clients. The checkers must then detect the mistake in a history (one simulated run of the cluster).
  *
- * A checker that never finds anything proves nothing. So each bug has a plan that is written by hand, and that forces
- * the situation in which the bug shows. The test plays it with one seed after the other, until a checker catches the
- * bug. Most seeds must do so, because every change of the product shifts the timing that a seed gives. The test also
- * plays the same history without the bug (the control run), and then the checkers must find nothing.
+ * A checker that never finds anything proves nothing. So each bug has a hand-written plan of calls and faults, which
+ * forces the situation in which the bug shows. The test runs that plan with one seed after another, until a checker
+ * catches the bug. Most seeds must catch it, because every change to the product shifts the timing that a seed
+ * produces. The test also runs the same history without the bug (the control run), where the checkers must find
+ * nothing.
  *
  * @module
  */
@@ -16,39 +17,45 @@ import { simulate, type SimulateOptions } from "../simulate.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { completePlan, type WrittenPlan } from "./script.ts";
 
-/** The substitutes that plant a bug, as options of `simulate`. */
+/** The options of `simulate` that a bug may set in order to plant itself, such as a faulty storage engine. */
 export type Plant = Pick<SimulateOptions, "internals" | "judgesTrees">;
 
-/** A known mistake, and the histories in which the checkers must find it. */
+/** A deliberate bug, and the plan of calls and faults under which the checkers must detect it. */
 export interface Bug {
   /** What the cluster does wrong. */
   readonly name: string;
-  /** The consequence, and the system that had this bug, if there was one. */
+  /** The harm that the bug does. If a real system once had this bug, its name follows in parentheses. */
   readonly breaks: string;
   /** The calls and faults under which the bug shows. */
   readonly plan: WrittenPlan;
-  /** Whether anti-entropy is off, also in the control run. Otherwise it would repair the damage before it is seen. */
+  /**
+   * Whether anti-entropy is turned off, because it would repair the bug's damage before a checker sees it. This also
+   * applies to the control run without the bug.
+   */
   readonly isUnmended?: boolean;
-  /** Whether the nodes reserve no disk space, also in the control run. Only then does a full disk reach an engine. */
+  /**
+   * Whether the nodes keep no reserve of free disk space, so that a "disk full" error can reach the storage engine.
+   * This also applies to the control run without the bug.
+   */
   readonly hasNoReserve?: boolean;
-  /** Plants the bug, usually with `substitute`. It is called anew for every history. */
+  /** Plants the bug, usually by replacing a function with `substitute`. Called again before every simulated run. */
   plant(): Plant | void;
 }
 
-/** A bug must be caught within this many seeds. Otherwise its plan or the checkers are not good enough. */
+/** How many seeds are tried for each bug. If none of them catches the bug, its plan or the checkers are too weak. */
 export const SEEDS = 10;
 
 /** How a bug was caught. */
 export interface Detection {
   /** The first seed whose history had a violation. */
   readonly seed: number;
-  /** The name of the checker's finding. */
+  /** The name under which the checker reported the violation. */
   readonly checker: string;
-  /** The finding. */
+  /** The first violation that the checkers reported for that seed. */
   readonly violation: Violation;
 }
 
-/** Adds the settings that the history with the bug and its control run share. */
+/** Adds the settings that the bug needs (no anti-entropy, or no disk reserve). The control run gets them too. */
 function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptions {
   if (hasNoReserve) return { ...plant, node: { storage: { engine: "memory", reserveBytes: 0 } } };
   if (!isUnmended) return plant;
@@ -56,7 +63,7 @@ function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptio
   return { ...plant, judgesTrees: false };
 }
 
-/** Plays the plan of a bug with one seed, and returns the first finding. */
+/** Plants a bug, runs its plan with one seed, and returns the first violation that the checkers report. */
 export async function playPlanted(bug: Bug, seed: number): Promise<Violation | undefined> {
   turnAssertionsOff(); // the checkers must find the bug, not an assertion
   const { violations } = await simulate(completePlan(bug.plan, seed), planted(bug, bug.plant() ?? {}))
@@ -64,7 +71,7 @@ export async function playPlanted(bug: Bug, seed: number): Promise<Violation | u
   return violations[0];
 }
 
-/** Play one history after the other until the bug is caught. Returns null if no seed shows it. */
+/** Runs the bug's plan with one seed after another until a checker catches it. Returns null if no seed does. */
 export async function hunt(bug: Bug, seeds = SEEDS): Promise<Detection | null> {
   for (let seed = 1; seed <= seeds; seed++) {
     const violation = await playPlanted(bug, seed);
@@ -74,8 +81,8 @@ export async function hunt(bug: Bug, seeds = SEEDS): Promise<Detection | null> {
 }
 
 /**
- * Plays the histories that caught a bug again, without the bug. It keeps the results, because several bugs may
- * have the same history.
+ * Repeats the history that caught a bug, this time without the bug, to show that the bug caused the violation. The
+ * results are cached, because several bugs may share a plan and a seed.
  */
 export class ControlRuns {
   readonly #known = new Map<string, Promise<readonly Violation[]>>();

@@ -1,5 +1,5 @@
 /**
- * Planted bugs of the client: what it concludes when no answer comes.
+ * Planted bugs in how the client reports a write that got no response.
  *
  * @module
  */
@@ -16,7 +16,7 @@ export function ignoreAgeOfRequests(): void {
   substituteMethod(ListeningEnd.prototype, "sentAt", () => (_stamp, nowMs) => nowMs);
 }
 
-/** All nodes store a write, and hang before their disks have synced it. */
+/** All nodes receive a write, but are paused before their slow disks have synced it, so the client gets no response. */
 const UNANSWERED: WrittenPlan = {
   clients: inRounds({ rounds: 1, everyMs: 0 }, [["put", 1_000]], [["put", 1_000]]),
   faults: [0, 1, 2].flatMap((
@@ -24,7 +24,10 @@ const UNANSWERED: WrittenPlan = {
   ) => [fault("slow-disk", node, 900, 200, 400), fault("pause", node, 1_050, 3_000)]),
 };
 
-/** A node dies during some writes. Their clients send them again, to nodes that have no room for them. */
+/**
+ * Node 0 is killed while writes are in flight. Their clients retry at the other nodes, which reject the retries as
+ * overloaded, because each node admits only one call at a time.
+ */
 const REFUSED_LATER: WrittenPlan = {
   limits: { admittedCalls: 1 },
   clients: Array.from({ length: 36 }, () => inRounds({ rounds: 1, everyMs: 0 }, [["put", 1_000]])).flat(),
@@ -34,7 +37,7 @@ const REFUSED_LATER: WrittenPlan = {
   ],
 };
 
-/** Bugs of clients that get no answer. */
+/** Bugs in what a client tells its caller after a write got no response, and in how long it waits. */
 export const CLIENT_BUGS: readonly Bug[] = [
   {
     name: "a client reports an unanswered write as certainly failed",

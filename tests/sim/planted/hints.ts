@@ -1,5 +1,5 @@
 /**
- * Planted bugs in keeping hints, and in delivering them.
+ * Planted bugs in hinted handoff: in storing writes (hints) for an owner that is down, and in delivering them later.
  *
  * @module
  */
@@ -15,13 +15,16 @@ import * as handoffModule from "../../../actors/repair/handoff.ts";
 import { Replication } from "../../../actors/coordinator/common/replication.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 
-/** Nodes 1 and 2 are down from 500 to 3,500 ms, and the others keep hints for them. */
+/** Plans writes while nodes 1 and 2 are down, so that other nodes store hints for them. `more` adds further faults. */
 function withHints(...more: readonly Fault[]): WrittenPlan {
   const faults = [fault("kill", 1, 500, 3_000), fault("kill", 2, 500, 3_000), ...more];
   return { quorum: ONE_COPY, sloppy: true, clients: onEveryKey([["put", 2_000]]), faults };
 }
 
-/** Plants a bug: the hint that an owner is about to keep for an absent owner counts as that owner's acknowledgement. */
+/**
+ * Plants a bug: a coordinator counts an owner that is down as having acknowledged a write, merely because the
+ * coordinator is about to store a hint for that owner.
+ */
 function countOwnHints(): void {
   substituteMethod(Replication.prototype, "conclude", (original) =>
     function (this: Replication) {
@@ -33,7 +36,7 @@ function countOwnHints(): void {
     });
 }
 
-/** Bugs that lose hints, or that create wrong versions from them. */
+/** Bugs that lose hints, or that give a hinted write a wrong version. */
 export const HINT_BUGS: readonly Bug[] = [
   {
     name: "a hint is deleted before it is durable at its target",

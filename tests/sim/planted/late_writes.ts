@@ -1,5 +1,6 @@
 /**
- * Planted bugs that break sentence 5: a client gives a write up and writes again, and then the first write arrives.
+ * Planted bugs that break guarantee 5, which says that a write reported as in doubt never undoes a later write. In each
+ * plan, a client gives up on a write, the key is written again, and only then does the first write arrive.
  *
  * @module
  */
@@ -13,14 +14,20 @@ import { fault, INFORMED, inRounds, type WrittenPlan } from "./script.ts";
 const ABORTER = [["get", 490], ["put", 505, { abortMs: 5 }]] as const;
 const UPDATER = [["put", 520, INFORMED]] as const;
 
-/** A node hangs for less than a lease. Its client aborts a `set`, and another client updates the key elsewhere. */
+/**
+ * A node is paused for less than a write's lease (the time during which the write may still be applied). A client
+ * aborts the `set` that it sent to that node, and another client then updates the key through another node.
+ */
 const ABORTED: WrittenPlan = {
   replaces: true,
   clients: inRounds({ rounds: 9, everyMs: 1_000 }, ABORTER, ABORTER, ABORTER, UPDATER, UPDATER),
   faults: Array.from({ length: 9 }, (_, round) => fault("pause", round % 3, 500 + round * 1_000, 110)),
 };
 
-/** A node is cut off from everybody. Its Redis client gives up, sends its SET to another node, and sets a new value. */
+/**
+ * A network partition isolates node 0 from its peers and from all clients. A Redis client gives up on node 0, resends
+ * its SET to another node, and then sets a new value. When the partition heals, node 0 receives the first SET.
+ */
 const ISOLATED: WrittenPlan = {
   types: ["register"],
   clients: inRounds({ rounds: 1, everyMs: 0 }, [
@@ -30,7 +37,7 @@ const ISOLATED: WrittenPlan = {
   faults: [fault("two-way-partition", 0, 2_000, 4_000, 1)],
 };
 
-/** Bugs with which a call ends while it can still undo a later one. */
+/** Bugs that let an abandoned write take effect late, and so undo a later write. */
 export const LATE_WRITE_BUGS: readonly Bug[] = [
   {
     name: "an abort does not wait for the lease",

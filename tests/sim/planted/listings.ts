@@ -23,16 +23,19 @@ export function fetchOneVersion(): void {
 
 const KEYS = 4;
 
-/** Clients take turns on a few keys of one tag. Each engine scans only two keys at a time. */
+/**
+ * Plans clients that repeat their scripts on four keys with the same tag. The storage engines scan only two keys at a
+ * time, so that a listing needs several pages.
+ */
 function onTag(...scripts: readonly (readonly TimedCall[])[]): WrittenPlan {
   const clients = inRounds({ rounds: 20, everyMs: 500, keys: KEYS }, ...scripts);
   return { clients, isTagged: true, pageKeys: 2, replaces: true, timeoutMs: 5_000 };
 }
 
-/** One client sets keys, and both list them. */
+/** Two clients list the keys repeatedly, and the first of them also overwrites the keys. */
 const LISTING = onTag([["put", 0], ["list", 300]], [["list", 50], ["list", 300]]);
 
-/** Each node is down for a while. As soon as it is back, it lists keys that were changed meanwhile. */
+/** Each node in turn is down for a while. As soon as it returns, clients list keys whose writes it has missed. */
 const AWAY: WrittenPlan = {
   ...LISTING,
   faults: [0, 1, 2].map((node) => fault("kill", node, 1_000 + 3_000 * node, 1_500)),

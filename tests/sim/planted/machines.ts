@@ -13,7 +13,10 @@ import { ONE_COPY } from "./timetable.ts";
 
 const HOSTS = [..."abcab"];
 
-/** Only the machine `a` has power while a client writes. It is lost before the others return. */
+/**
+ * While a client writes, only machine `a` (nodes 0 and 3) has power. That machine is then lost for good, before the
+ * other machines return.
+ */
 const LOST_ALONE: WrittenPlan = {
   ...{ nodes: 5, hosts: HOSTS, zones: HOSTS, sloppy: true, timeoutMs: 500 },
   clients: onEveryKey([["put", 2_000]]),
@@ -21,8 +24,9 @@ const LOST_ALONE: WrittenPlan = {
 };
 
 /**
- * Node 4 runs alone while a client writes, so its hints are the only copies. It is paused when its machine begins to
- * leave. Node 0 keeps the only partition, so the change waits for nothing but these hints.
+ * Only node 4 is up while a client writes, so its hints are the only copies of the writes. Node 4 is paused just as its
+ * machine (nodes 3 and 4) begins to leave the cluster. The only partition stays on node 0, so these hints are all that
+ * the membership change has to wait for.
  */
 const LAST_HINTS: WrittenPlan = {
   ...{ nodes: 5, hosts: [..."abcdd"], partitions: 1, quorum: ONE_COPY, sloppy: true },
@@ -35,7 +39,7 @@ const LAST_HINTS: WrittenPlan = {
   ],
 };
 
-/** Bugs in counting machines, and in changes of several members. */
+/** Bugs in counting the machines that hold a write, and in membership changes that involve several nodes. */
 export const MACHINE_BUGS: readonly Bug[] = [
   {
     name: "a sloppy write counts one machine twice",

@@ -1,5 +1,5 @@
 /**
- * All planted bugs, and the table that shows how each was caught.
+ * Lists the planted bugs that are caught in simulated histories, and formats the table that shows how each was caught.
  *
  * @module
  */
@@ -22,7 +22,7 @@ import { LISTING_BUGS } from "./listings.ts";
 import { TYPE_BUGS } from "./types.ts";
 import { VERSION_BUGS } from "./versions.ts";
 
-/** All planted bugs. */
+/** The planted bugs of all subjects that have a plan of calls and faults, in one list. */
 export const PLANTED: readonly Bug[] = [
   ...QUORUM_BUGS,
   ...VERSION_BUGS,
@@ -44,7 +44,7 @@ export const PLANTED: readonly Bug[] = [
 
 const NAME_WIDTH = Math.max(...PLANTED.map(({ name }) => name.length));
 
-/** One row of the table: the bug, the seed that caught it, and the checker's finding. */
+/** Formats one row of the results table: the bug's name, the seed that caught it, and the kind of violation. */
 export function row({ name }: Bug, detection: Detection | null): string {
   const caught = detection === null
     ? "   - not caught"

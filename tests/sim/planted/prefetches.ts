@@ -1,5 +1,6 @@
 /**
- * A planted bug in which a prefetch decides something. `actors/replica_store/prefetcher_test.ts` has two more.
+ * A planted bug in prefetching, which should only load data into memory: here a write uses the prefetched record even
+ * though it has since changed. `actors/replica_store/prefetcher_test.ts` plants two more such bugs.
  *
  * @module
  */
@@ -9,7 +10,7 @@ import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Bug } from "./bug.ts";
 import { inRounds } from "./script.ts";
 
-/** Bugs of stores on slow disks. */
+/** Bugs that show only if disk reads are slow, so that requests wait for their records to be prefetched. */
 export const PREFETCH_BUGS: readonly Bug[] = [
   {
     name: "a write merges with a record that was prefetched before another write",

@@ -1,5 +1,6 @@
 /**
- * Planted bugs that break a promise beyond linearizability. The atomic calls stay linearizable with each of them.
+ * Planted bugs that leave atomic calls linearizable, but break one of denamo's further guarantees: for example, that a
+ * failed write never undoes a later write, or that an expired value never comes back.
  *
  * @module
  */
@@ -18,19 +19,19 @@ import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti
 import { playRace, type Race } from "./race.ts";
 import { completePlan, fault, INFORMED, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 
-/** A known mistake, and the story in which one checker must find it. */
+/** A deliberate bug, and the scenario in which one particular checker must detect it. */
 export interface PromiseBug {
   /** What the cluster does wrong. */
   readonly name: string;
-  /** The name of the only finding. */
+  /** The name of the violation that the bug must cause. The checkers must report no other kind of violation. */
   readonly finding: string;
-  /** Plays the story, and returns the findings. */
+  /** Runs the scenario, and returns the violations that the checkers found. */
   play(): Promise<readonly Violation[]>;
-  /** Plants the bug. */
+  /** Plants the bug by replacing a function of the nodes. */
   plant(): void;
 }
 
-/** A's SET fails, and only A has it. Then B writes the key without A. */
+/** Node A's SET fails after only A has stored it. Then node B runs `verb` on the key, with B and C as its majority. */
 async function afterFailedSet(race: Race, verb: "SET" | "SETNX" | "DEL"): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.begin("A", "SET");
@@ -38,7 +39,10 @@ async function afterFailedSet(race: Race, verb: "SET" | "SETNX" | "DEL"): Promis
   await race.call("B", verb);
 }
 
-/** Only A knows that a time to live was removed. B reads the value as expired before A's change arrives. */
+/**
+ * A PERSIST removes a value's time to live, but only on node A. A read at node B then finds the value expired, before
+ * the PERSIST reaches the other owners.
+ */
 async function expiredBesidePersist(race: Race): Promise<void> {
   await race.call("A", "SET", 700);
   race.limit("A", { changes: "A" });
@@ -73,7 +77,10 @@ async function playUnmended(type: KeyType, plan: WrittenPlan): Promise<readonly 
 
 const LINEARIZABLE = { verb: "get" } as const;
 
-/** The only writer creates keys while node 2 is down. Before its next write, a reader makes the leader rewrite them. */
+/**
+ * A single writer creates keys while node 2 is down, and later makes the calls in `writer`. Before its next write, a
+ * linearizable read finds that node 2 lacks the values, so the leader writes them again as new versions (rewrites).
+ */
 function besideRewrites(...writer: readonly TimedCall[]): WrittenPlan {
   return {
     clients: onEveryKey([["compareAndSet", 1_000], ...writer], [["atomic", 6_000, LINEARIZABLE]]),
@@ -96,7 +103,10 @@ function forgetInChanges(field: "rewriteOf" | "isOverwrite"): void {
   }));
 }
 
-/** A `set` fails, because only node 0 has room for it. While node 0 is down, the old values are incremented. */
+/**
+ * A `set` fails after only node 0 has stored it, because the other disks are full. Then node 0 goes down, and a client
+ * increments the old values on the other nodes.
+ */
 const SET_FAILS: WrittenPlan = {
   replaces: true,
   clients: onEveryKey([["put"], ["put", 1_500]], [["add", 6_000]]),
@@ -107,7 +117,7 @@ const SET_FAILS: WrittenPlan = {
   ],
 };
 
-/** Bugs that a checker of linearizability accepts, and a user does not. */
+/** Bugs that a linearizability checker would accept, but that would surprise a user. */
 export const PROMISE_BUGS: readonly PromiseBug[] = [
   {
     name: "a DEL that finds no value writes nothing",

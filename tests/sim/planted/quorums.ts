@@ -26,17 +26,17 @@ import { ALL_WRITE, APART, CALM, MISSED, readLater, WIPED_ALONE } from "./timeta
 
 type WriteOptions = ConstructorParameters<typeof WriteQuorum>[0];
 
-/** Plants a bug: all reads count their answers with this class. */
+/** Plants a bug: all reads use the given faulty subclass of `ReadQuorum` to count and merge the replicas' replies. */
 export function readWith(quorum: typeof ReadQuorum): void {
   substitute(readQuorum, () => ({ ReadQuorum: quorum }));
 }
 
-/** Plants a bug: all writes count their answers with this class. */
+/** Plants a bug: all writes use the given faulty subclass of `WriteQuorum` to count the replicas' acknowledgements. */
 export function writeWith(quorum: typeof WriteQuorum): void {
   substitute(writeQuorum, () => ({ WriteQuorum: quorum }));
 }
 
-/** Plants a bug: reads wait for another number of replies than R. */
+/** Plants a bug: a read waits for as many replies as `needed` returns, instead of R. */
 function changeReads(needed: (options: QuorumOptions) => number): void {
   readWith(
     class extends ReadQuorum {
@@ -59,8 +59,8 @@ export function changeWrites(change: (options: WriteOptions) => Partial<WriteOpt
 }
 
 /**
- * Plants a bug: coordinators take other members for the owners of a partition. All other actors know the real owners.
- * `change` gets and returns indexes of `ring.members`.
+ * Plants a bug: coordinators use a wrong list of owners for each partition, while all other actors use the correct one.
+ * `change` maps the correct list to the wrong one. Both hold indexes into `ring.members`.
  */
 export function changeOwners(change: (owners: readonly number[]) => number[]): void {
   substitute(preferenceList, (original) => ({
@@ -76,7 +76,10 @@ export function changeOwners(change: (owners: readonly number[]) => number[]): v
   }));
 }
 
-/** Plants a bug: while a partition moves, a put asks only the owners that serve reads. */
+/**
+ * Plants a bug: while a partition moves, a write goes only to the owners that currently serve reads, instead of to both
+ * the old and the new owners.
+ */
 export function forgetOtherOwners(): void {
   substitute(preferenceList, (original) => ({
     PreferenceList: class extends original.PreferenceList {
@@ -86,7 +89,10 @@ export function forgetOtherOwners(): void {
   }));
 }
 
-/** Plants a bug: the first node that starts numbers the partitions backwards when it coordinates a request. */
+/**
+ * Plants a bug in the first node to start: as a coordinator, it numbers the partitions in reverse order, and so sends
+ * requests to the wrong partition.
+ */
 function mirrorPartitionsAtOneNode(): void {
   let culprit: NodeId | undefined;
   substituteMethod(Messenger.prototype, "setRing", (setRing) =>
@@ -106,7 +112,7 @@ function mirrorPartitionsAtOneNode(): void {
   );
 }
 
-/** Returns the first reply instead of merging all replies. */
+/** A buggy read quorum that returns the first reply instead of merging all replies. */
 class FirstReply extends ReadQuorum {
   #first: StoredObject | null | undefined;
 
@@ -120,7 +126,9 @@ class FirstReply extends ReadQuorum {
   }
 }
 
-/** Waits for R identical replies, and repairs nothing. */
+/**
+ * A buggy read quorum that waits for R identical replies instead of merging different ones, and does no read repair.
+ */
 class IdenticalReplies extends ReadQuorum {
   readonly #needed: number;
   readonly #counts = new Map<string, { readonly object: StoredObject | null; count: number }>();
@@ -157,7 +165,7 @@ class IdenticalReplies extends ReadQuorum {
   }
 }
 
-/** Returns only the value with the latest wall time, but the context of all values. */
+/** A buggy read quorum that returns only the sibling with the latest timestamp, but a context that covers them all. */
 class LatestOnly extends ReadQuorum {
   override response(): StoredObject | null {
     const object = super.response();
@@ -167,7 +175,7 @@ class LatestOnly extends ReadQuorum {
   }
 }
 
-/** Counts replicas that may have lost data. */
+/** A buggy read quorum that counts a reply towards R even if the replica reports that it may have lost data. */
 class IncompleteCounts extends ReadQuorum {
   override add(replica: NodeId, answer: ReadAnswer): void {
     super.add(
@@ -177,38 +185,44 @@ class IncompleteCounts extends ReadQuorum {
   }
 }
 
-/** Finds outdated replicas, but does not repair them. */
+/** A buggy read quorum that never does read repair, so outdated replicas stay outdated. */
 class NoRepair extends ReadQuorum {
   override repairs(): [] {
     return [];
   }
 }
 
-/** Counts replicas that may have stored the write, but did not say so. */
+/** A buggy write quorum that counts a failure with an unknown outcome, such as a lost connection, as a success. */
 class MaybeCounts extends WriteQuorum {
   override add(replica: NodeId, answer: WriteAnswer): void {
     super.add(replica, answer.ok || answer.definite ? answer : { ok: true });
   }
 }
 
-/** Node 2 has missed the last writes. When it is back, clients read the keys. */
+/** Node 2 is down while keys are written. After it has returned, clients read those keys. */
 const STALE: WrittenPlan = { clients: readLater(3_000), faults: [fault("kill", 2, 0, 1_000)] };
 
 const STRICT = { sloppy: false } as const;
 
-/** Two of four nodes are cut off. Clients write and read at both sides, before anybody has noticed the cut. */
+/**
+ * A network partition splits four nodes into two pairs. Clients write and read with strict quorums on both sides,
+ * before any node has detected the partition.
+ */
 const SPLIT: WrittenPlan = {
   ...{ nodes: 4, sloppy: true, faults: [{ ...fault("majority-partition", 0, 100, 6_000), nodes: [0, 1] }] },
   clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 200, STRICT], ["get", 200, STRICT]])),
 };
 
-/** Sloppy calls after such a cut was noticed. At one side, an owner and a fallback then answer without delay. */
+/**
+ * A network partition splits four nodes into two pairs, and clients use sloppy quorums after the nodes have detected
+ * it. On a side with only one owner of the key, that owner and a fallback node then respond without delay.
+ */
 const SLOPPY_SPLIT: WrittenPlan = {
   ...{ nodes: 4, sloppy: true, faults: [{ ...fault("majority-partition", 0, 100, 14_000), nodes: [0, 1] }] },
   clients: onEveryKey(...Array<TimedCall[]>(4).fill([["put", 12_000], ["get", 13_000]])),
 };
 
-/** Each node in turn hangs, and is killed while writes wait for it. The keys are read when all nodes are back. */
+/** Each node in turn is paused, and then killed while writes wait for it. The keys are read once all nodes are up. */
 const INTERRUPTED: WrittenPlan = {
   quorum: ALL_WRITE,
   clients: inRounds({ rounds: 40, everyMs: 100 }, [["put"], ["get", 6_000]], [["get", 7_000]], [[

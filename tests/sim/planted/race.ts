@@ -1,9 +1,9 @@
 /**
- * A race is a short script of atomic calls on three nodes. The script decides which messages get through, and every
- * node believes that it leads. Random faults would hardly ever produce such a race.
+ * A race is a short scenario in which three nodes make atomic calls on one key. Its script decides which messages are
+ * delivered, and every node believes that it is the leader. Random faults would hardly ever produce such a race.
  *
- * The script only loses and delays messages, and makes nodes choose the wrong leader. Linearizability must not depend
- * on either. The checker is the same as for histories.
+ * A script mainly drops and delays messages, and makes nodes choose the wrong leader. Atomic calls must stay
+ * linearizable in spite of both. The checker that verifies this is the one that also checks random histories.
  *
  * @module
  */
@@ -22,32 +22,41 @@ import { REDIS_PORT, REDIS_TIMEOUT_MS, RedisStrings } from "../redis_strings.ts"
 import { nodeName, onStage, replicasOf, type Stage } from "../../scenarios/helpers/stage.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 
-/** The owners of the key. A is the last one of its preference list, so it is the last to delete an expired value. */
+/**
+ * The names that a script uses for the three owners of the key. Node A is last in the key's preference list, so it is
+ * the last owner to delete an expired value.
+ */
 export type RaceRole = "A" | "B" | "C";
 
-/** The owners that the messages of a node reach, such as "AB", for each kind of message. D is a newcomer. */
+/**
+ * For each kind of message, the nodes that a sender can reach: "AB" means nodes A and B. An omitted kind reaches all
+ * nodes. "D" stands for a node that joins during the race.
+ */
 interface Reach {
   readonly reads?: string;
-  /** The writes of terms. */
+  /** The writes with which a leader announces its new term. */
   readonly terms?: string;
-  /** The writes of a leader: changes, rewrites, and values that it writes back. */
+  /** The writes with which a leader replicates an atomic change, or writes back a value that it has read. */
   readonly changes?: string;
   /** The writes of a plain `set`. */
   readonly sets?: string;
 }
 
 const KEY = "register";
-/** A call that can succeed does so within this time, and a lost message is sent again. */
+/**
+ * How long a script waits for a call before it moves on. This is enough time for a call that is not blocked to finish,
+ * and for a lost message to be resent.
+ */
 const STEP_MS = 400;
 const SETTLE_MS = 10;
 const CLOCK_ERROR_MS = 50;
 
-/** The controls of a script. At first all messages get through, except for read repair. */
+/** The controls with which a script makes calls and blocks messages. Initially, only read repairs are dropped. */
 export class Race {
   readonly history: History;
   readonly #reach = new Map<RaceRole, Reach>();
   readonly #calls: Promise<unknown>[] = [];
-  /** For each write that did not get through: a function that sends it after all. */
+  /** The writes that have been blocked so far, each as a function that sends the write when it is called. */
   #stopped: (() => void)[] = [];
 
   /** @param owners the index of the node for each role */
@@ -77,24 +86,24 @@ export class Race {
       });
   }
 
-  /** The machine of a role. */
+  /** Returns the name of the simulated machine on which node A, B or C runs. */
   nodeName(role: RaceRole): string {
     return nodeName(this.owners[role]);
   }
 
-  /** From now on, the messages of `from` reach only these owners. A text stands for all kinds of messages. */
+  /** From now on, node `from` reaches only the given nodes. A string such as "AB" applies to all kinds of messages. */
   limit(from: RaceRole, reach: Reach | string): void {
     const all = (to: string) => ({ reads: to, terms: to, changes: to, sets: to });
     this.#reach.set(from, typeof reach === "string" ? all(reach) : reach);
   }
 
-  /** Takes the writes that did not get through so far. The returned function delivers them late. */
+  /** Removes the writes that have been blocked so far from the list, and returns a function that delivers them. */
   takeStopped(): () => void {
     const stopped = this.#stopped.splice(0);
     return () => stopped.forEach((send) => send());
   }
 
-  /** Begins a call at the Redis port of a node. */
+  /** Sends a command to the Redis port of node `at`. The returned promise resolves when the call has ended. */
   begin(at: RaceRole, verb: AtomicVerb, ttlMs?: number): Promise<unknown> {
     const { world, cluster } = this.stage;
     const name = `redis${this.#calls.length}`;
@@ -106,14 +115,14 @@ export class Race {
     return call;
   }
 
-  /** Makes a call, and waits until it has ended or is stuck. */
+  /** Makes a call, and waits until it has ended, but for at most {@link STEP_MS}. A blocked call stays in flight. */
   async call(at: RaceRole, verb: AtomicVerb, ttlMs?: number): Promise<void> {
     await this.#waitFor(this.begin(at, verb, ttlMs));
   }
 
   /**
-   * Like {@link Race.call}, for a strict `set` of the native client. A plain write is outside the atomic promise, but
-   * in these scripts it must act like a SET.
+   * Like {@link Race.call}, but makes a plain `set` with a strict quorum through the native client. Plain writes are
+   * not guaranteed to be linearizable, but in these scripts the checker requires this one to act like a Redis SET.
    */
   async set(at: RaceRole): Promise<void> {
     const { history } = this;
@@ -131,16 +140,16 @@ export class Race {
 
   async #waitFor(call: Promise<unknown>): Promise<void> {
     await Promise.race([call, this.stage.sleep(STEP_MS)]);
-    await this.stage.sleep(SETTLE_MS); // the slowest owner gets the write, too
+    await this.stage.sleep(SETTLE_MS); // give the write time to reach the slowest owner
   }
 
-  /** Like {@link Race.limit}, and waits until the calls that were stuck have sent their messages again. */
+  /** Changes which nodes `from` reaches, like {@link Race.limit}, and waits until blocked calls have retried. */
   async open(from: RaceRole, reach: Reach | string = {}): Promise<void> {
     this.limit(from, reach);
     await this.stage.sleep(2 * STEP_MS);
   }
 
-  /** Lets all messages through, and waits until all calls have ended. Then A and B read the key. */
+  /** Unblocks all messages, and waits until all calls have ended. Then reads the key at node A and at node B. */
   async settle(): Promise<void> {
     this.#reach.clear();
     await Promise.all(this.#calls);
@@ -148,7 +157,7 @@ export class Race {
   }
 }
 
-/** From now on, each owner leads the changes that reach it, and passes none on. */
+/** Makes every owner act as the leader for the atomic calls that it receives, instead of forwarding them. */
 export function letEveryNodeLead(): void {
   substituteMethod(Messenger.prototype, "leadersOf", (leadersOf) =>
     function (this: Messenger, key) {
@@ -156,7 +165,10 @@ export function letEveryNodeLead(): void {
     });
 }
 
-/** Plays a script, lets it settle, and returns the findings. Needs `testWithSubstitutes`. */
+/**
+ * Runs a script on a new cluster, waits for its calls to end, and returns the violations. The calling test must be
+ * declared with `testWithSubstitutes`, because the race replaces methods of the nodes.
+ */
 export async function playRace(script: (race: Race) => Promise<void>): Promise<Violation[]> {
   stopAntiEntropy();
   letEveryNodeLead();

@@ -1,5 +1,6 @@
 /**
- * The scripts of the races (`race.ts`) in which the bugs of `atomic.ts` show. A, B and C own the key.
+ * The scripts of the races that expose the bugs in `atomic.ts`. A, B and C are the three nodes that own the key, and
+ * each of them believes that it is the leader. `race.ts` runs the scripts.
  *
  * @module
  */
@@ -15,7 +16,7 @@ import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Race } from "./race.ts";
 
-/** A's change reaches the others after B has taken the term and has made a change of its own. */
+/** Node A's append reaches the other owners only after node B has started a later term and appended too. */
 export async function overtaken(race: Race): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.call("A", "APPEND");
@@ -23,7 +24,10 @@ export async function overtaken(race: Race): Promise<void> {
   await race.call("B", "APPEND");
 }
 
-/** B's term reaches C, but B reads A. Then C's earlier change reaches A, which still holds C's term. */
+/**
+ * Node B announces its term to B and C, but reads from A and B, although node A does not know that term. Then an
+ * earlier append by node C reaches A, which still considers C the leader.
+ */
 export async function readsBesideItsTerm(race: Race): Promise<void> {
   race.limit("C", { changes: "C" });
   await race.call("C", "APPEND");
@@ -32,7 +36,11 @@ export async function readsBesideItsTerm(race: Race): Promise<void> {
   await race.open("C", { changes: "AC" });
 }
 
-/** A's change reaches C late, and so a majority. But B already has a change of a later term, which will win. */
+/**
+ * Creates an append that a majority stores, but that will still be discarded. At first only node A stores its own
+ * append. Node B misses it, and appends under a later term, on B alone. Only then does A's append reach node C. Now A
+ * and C hold A's append, but B's append will win because of its later term.
+ */
 async function doom(race: Race): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.call("A", "APPEND");
@@ -41,14 +49,18 @@ async function doom(race: Race): Promise<void> {
   await race.open("A", { changes: "AC" });
 }
 
-/** See {@link doom}. The change is read at that majority. */
+/** After {@link doom}, a read asks only nodes A and C. Both hold A's append, which B's append will later replace. */
 export async function doomedAtMajority(race: Race): Promise<void> {
   await doom(race);
   race.limit("C", "AC");
   await race.call("C", "GET");
 }
 
-/** See {@link doom}. A read asks that majority, and then B, whose copy is timely. The next read begins at B. */
+/**
+ * After {@link doom}, a read asks nodes C and A, which hold the append that will be discarded, and then node B, which
+ * holds the winning append. Only C has marked its copy as having arrived after a later term. Then B replicates its
+ * append, and a second read goes through B.
+ */
 export async function doomedBesideRival(race: Race): Promise<void> {
   await doom(race);
   const order = (["C", "A", "B"] as const).map((role) => race.stage.cluster.node(race.owners[role]).id);
@@ -65,7 +77,7 @@ export async function doomedBesideRival(race: Race): Promise<void> {
   await race.call("B", "GET");
 }
 
-/** Only A has the value of a set. One read asks A, and the next one does not. */
+/** A plain `set` reaches only node A. The first read includes A in its quorum, and the second read does not. */
 export async function setAtMinority(race: Race): Promise<void> {
   race.limit("A", { sets: "A" });
   await race.set("A");
@@ -75,7 +87,10 @@ export async function setAtMinority(race: Race): Promise<void> {
   await race.call("C", "GET");
 }
 
-/** A appends to the value of a set that only A has. Then C appends to the value before it, under a later term. */
+/**
+ * Node A appends to a value that a plain `set` has stored only on A. Node C misses both writes, and appends to the
+ * previous value under a later term.
+ */
 export async function buildsOnMinority(race: Race): Promise<void> {
   await race.set("A");
   race.limit("A", { sets: "A", changes: "A" });
@@ -85,7 +100,7 @@ export async function buildsOnMinority(race: Race): Promise<void> {
   await race.call("C", "APPEND");
 }
 
-/** A read asks two owners that have not synced a value yet. Then both lose power. */
+/** A read asks nodes A and B, which have received a new value but not yet synced it to disk. Then both lose power. */
 export async function powerCutAfterRead(race: Race): Promise<void> {
   const { cluster, world } = race.stage;
   await race.call("A", "SET");
@@ -98,11 +113,14 @@ export async function powerCutAfterRead(race: Race): Promise<void> {
   await race.call("C", "GET");
   race.limit("C", {});
   for (const role of ["A", "B"] as const) cluster.kill(race.owners[role], { power: true });
-  disks.forEach((disk, at) => disk.restore(synced[at]!)); // a power cut may leave a record that was not synced
+  disks.forEach((disk, at) => disk.restore(synced[at]!)); // unsynced data could survive by chance
   await cluster.heal();
 }
 
-/** A's change is stuck before it is sent. B makes a change with C, and C loses its disk. Then A's change reaches C. */
+/**
+ * Node A's append is held up before it is sent. Meanwhile node B appends under a later term, with B and C as its
+ * majority. Node C then loses its disk, and with it B's term. Finally, A's append reaches C.
+ */
 async function loseDisk(race: Race, isBackfilled: boolean): Promise<void> {
   const { cluster, world, sleep } = race.stage;
   let isStalled = true;
@@ -138,13 +156,16 @@ async function loseDisk(race: Race, isBackfilled: boolean): Promise<void> {
   await cluster.heal();
 }
 
-/** See {@link loseDisk}. C is still empty when the change arrives. */
+/** The race of {@link loseDisk}, in which node C is still empty when node A's delayed append arrives. */
 export const reachesEmptyDisk = (race: Race) => loseDisk(race, false);
 
-/** See {@link loseDisk}. C has been backfilled when the change arrives. */
+/** The race of {@link loseDisk}, in which node C has refetched its data before node A's delayed append arrives. */
 export const reachesBackfilledDisk = (race: Race) => loseDisk(race, true);
 
-/** D takes the place of C. `meanwhile` runs when D has its copy, while A, B and C still serve the reads. */
+/**
+ * Replaces node C with a new node D, and pauses the partition move halfway to run `meanwhile`. At that point D has
+ * copied the data, but the old owners A, B and C still serve the reads.
+ */
 async function move({ stage, owners }: Race, meanwhile: () => Promise<void>): Promise<void> {
   const { cluster, sleep, until } = stage;
   let isHeld = true;
@@ -158,10 +179,13 @@ async function move({ stage, owners }: Race, meanwhile: () => Promise<void>): Pr
   await sleep(3_000);
   await meanwhile();
   isHeld = false;
-  await until(() => cluster.nodes.length === 3); // C has left
+  await until(() => cluster.nodes.length === 3); // wait until node C has left the cluster
 }
 
-/** During a move, only B and C get a value, and it is read there. Afterwards A and D are a majority. */
+/**
+ * While node D is replacing node C, a value is written to and read from B and C only. After the move, a read asks A and
+ * D, which are a majority of the new owners but did not receive that write.
+ */
 export async function readAtOldOwners(race: Race): Promise<void> {
   await move(race, async () => {
     race.limit("B", "BC");
@@ -172,7 +196,10 @@ export async function readAtOldOwners(race: Race): Promise<void> {
   await race.call("A", "GET");
 }
 
-/** During a move, only B and C get B's term. Afterwards A and D, which hold A's term, are a majority. */
+/**
+ * While node D is replacing node C, node B announces a new term to B and C only. After the move, node A appends under
+ * its older term with A and D, which are a majority of the new owners and have not heard of B's term.
+ */
 export async function termAtOldOwners(race: Race): Promise<void> {
   await race.call("A", "APPEND");
   await move(race, async () => {
@@ -183,7 +210,10 @@ export async function termAtOldOwners(race: Race): Promise<void> {
   await race.call("A", "APPEND");
 }
 
-/** B builds on A's change, which A has not finished. Then A meets B's term. */
+/**
+ * Node B reads node A's unfinished append, and appends to its result. Node A then learns of B's later term. If A
+ * retried its append now, the append would take effect twice.
+ */
 export async function builtUpon(race: Race): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.call("A", "APPEND");
@@ -191,14 +221,17 @@ export async function builtUpon(race: Race): Promise<void> {
   await race.call("B", "APPEND");
 }
 
-/** A set comes between two changes of the same leader. */
+/** Node A deletes the key twice, and between the two deletes node B writes it with a plain `set`. */
 export async function setBetweenChanges(race: Race): Promise<void> {
   await race.call("A", "DEL");
   await race.set("B");
   await race.call("A", "DEL");
 }
 
-/** A's change is in doubt, and only A has it. It reaches the others, and is read, after A's next read has missed it. */
+/**
+ * Node A's first append times out, and is stored only on A. A's second append reads only from nodes B and C, which lack
+ * the first. Then the first append reaches B and C after all, and a client reads it there.
+ */
 export async function ownChangeMissed(race: Race): Promise<void> {
   race.limit("A", { changes: "A" });
   await race.begin("A", "APPEND");
@@ -210,7 +243,10 @@ export async function ownChangeMissed(race: Race): Promise<void> {
   await race.call("B", "GET");
 }
 
-/** A change misses a set that began earlier, and so must come before it. */
+/**
+ * Node A's append misses a plain `set` that began earlier, but has reached only node B. The append builds on the old
+ * value, so it must be ordered before that `set`.
+ */
 export async function changeBesideSet(race: Race): Promise<void> {
   await race.set("A");
   race.limit("B", { sets: "B" });
@@ -219,7 +255,7 @@ export async function changeBesideSet(race: Race): Promise<void> {
   await race.call("A", "APPEND");
 }
 
-/** A's estimate of the cluster's time is a minute ahead. */
+/** Puts node A's estimate of the cluster's time one minute ahead. */
 function putClockAhead({ stage, owners }: Race): void {
   const { id } = stage.cluster.node(owners.A);
   substituteMethod(
@@ -232,12 +268,15 @@ function putClockAhead({ stage, owners }: Race): void {
   );
 }
 
-/** Two sets get the same write time. A appends to one of them, and its change arrives after a read of the other. */
+/**
+ * Two plain `set`s get the same timestamp. Node A appends to the value of one `set`, but its append reaches the other
+ * owners only after a read has seen the value of the other `set`.
+ */
 export async function tiedSets(race: Race): Promise<void> {
   putClockAhead(race);
-  // The writer ids decide which set wins, so both orders are tried.
+  // Writer ids break the tie between the two `set`s, and either node may have the higher id, so try both orders.
   for (const [first, second] of [["B", "C"], ["C", "B"]] as const) {
-    await race.set("A"); // the next sets get the millisecond after this one
+    await race.set("A"); // A's clock is ahead, so both `set`s below get this timestamp plus 1 ms
     race.limit(second, { sets: second });
     await race.set(second);
     race.limit(first, { reads: `A${first}`, sets: `A${first}` });
@@ -250,7 +289,10 @@ export async function tiedSets(race: Race): Promise<void> {
   }
 }
 
-/** A's clock is ahead. C lacks A's value, and replaces it. Then A's unfinished change of that value arrives. */
+/**
+ * Node A, whose clock is a minute ahead, sets a value and starts to append to it. Node C, which has no copy of that
+ * value, overwrites it with a plain `set`. Only then does A's append reach the other owners.
+ */
 export async function setAfterFastClock(race: Race): Promise<void> {
   putClockAhead(race);
   race.limit("A", { reads: "AB", sets: "AB", changes: "A" });

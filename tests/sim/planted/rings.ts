@@ -1,5 +1,5 @@
 /**
- * Planted bugs in votes on the ring, in membership changes, and in failure detection.
+ * Planted bugs in the Paxos votes that choose the next ring, in membership changes, and in failure detection.
  *
  * @module
  */
@@ -21,7 +21,10 @@ import * as membershipModule from "../../../actors/dynamo/gossip/membership.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, substituteIn } from "../../../storage/util/testing/substitute.ts";
 
-/** Ignores rumours about nodes that it does not consider alive. So it never takes back a suspicion. */
+/**
+ * Buggy failure detection that ignores all gossip about a node unless it considers that node alive. So a suspected node
+ * can never refute the suspicion.
+ */
 class Grudge extends Membership {
   override onGossip(from: NodeId, gossip: Gossip, nowMs: number): ReturnType<Membership["onGossip"]> {
     const rumours = gossip.rumours.filter(({ node }) => this.liveness(node) === "alive");
@@ -29,12 +32,12 @@ class Grudge extends Membership {
   }
 }
 
-/** Removes what the acceptor has promised and accepted. */
+/** Returns the state of a Paxos acceptor that has forgotten which ballot it promised and which ring it accepted. */
 function forgotten(acceptor: Acceptor): Acceptor {
   return { ...acceptor, promised: null, accepted: null };
 }
 
-/** A member joins and another one leaves. Meanwhile a client writes new keys, and another one reads them later. */
+/** One member joins and another leaves. Meanwhile a client writes new keys, and a second reads each a second later. */
 const CHANGING: WrittenPlan = {
   ...{ nodes: 4, members: 3, quorum: ONE_COPY },
   clients: inRounds({ rounds: 60, everyMs: 100 }, [["put"]], [["get", 1_000]]),
@@ -42,9 +45,9 @@ const CHANGING: WrittenPlan = {
 };
 
 /**
- * Members 0 and 2 ask to leave almost at once. They cannot reach each other, and their own disks are slow. So
- * the two other members get both ballots before they get a ring. The faults outlast the time for which each
- * first waits for the disk usage of the other.
+ * Members 0 and 2 each propose their own departure at almost the same time. They cannot reach each other, and their
+ * disks are slow, so the two other members receive both Paxos prepare messages before either proposed ring. Each
+ * proposer first waits in vain for the other's disk usage report, so the faults must outlast that wait.
  */
 const RIVALS: WrittenPlan = {
   ...{ nodes: 4, clients: onEveryKey([["put"]]) },
@@ -56,7 +59,7 @@ const RIVALS: WrittenPlan = {
   ],
 };
 
-/** Lets the later of two ballots of one round be the higher one. Otherwise chance decides that. */
+/** Makes the later of two Paxos ballots with the same round number the higher one. Normally a random id decides. */
 function orderBallots(): void {
   let count = 0;
   substitute(paxos, ({ ballotAbove }) => ({
@@ -64,7 +67,7 @@ function orderBallots(): void {
   }));
 }
 
-/** Node 3 is down while a member leaves. It returns with the old ring, and at once proposes a change of that ring. */
+/** Node 3 is down while node 0 leaves. It returns with the outdated ring, and at once proposes to leave as well. */
 const OUTDATED: WrittenPlan = {
   ...{ nodes: 4, clients: onEveryKey([["put"]]) },
   faults: [fault("kill", 3, 900, 2_000), fault("leave", 0, 1_000, 1), fault("leave", 3, 2_900, 1)],
@@ -76,7 +79,7 @@ const TWO_WIPED: WrittenPlan = {
   faults: [fault("wipe", 0, 1_000, 50), fault("wipe", 1, 1_000, 50), fault("kill", 2, 6_000, 2_000)],
 };
 
-/** Lets an old owner drop its copy while the new owners are still copying the partition. */
+/** A buggy `mayDrop`, which lets an old owner delete a partition while the new owners are still copying it. */
 const dropsEarly: typeof mayDrop = (ring, partition, node) =>
   mayDrop(ring, partition, node) ||
   (ring.change?.moves ?? []).some((move) =>
@@ -84,12 +87,12 @@ const dropsEarly: typeof mayDrop = (ring, partition, node) =>
     !move.others.some((index) => ring.members[index]!.id === node)
   );
 
-/** Plants the bug {@link dropsEarly} in all replica stores. */
+/** Plants a bug in all replica stores: they delete a moving partition before its new owners have copied it. */
 export function dropEarly(): void {
   substituteIn("replica_store/partitions.ts", ownershipModule, { mayDrop: dropsEarly });
 }
 
-/** Bugs in rings and in gossip. */
+/** Bugs in agreeing on the ring, in moving partitions between nodes, and in gossip. */
 export const RING_BUGS: readonly Bug[] = [
   {
     name: "an empty node founds a cluster while its seeds are silent",

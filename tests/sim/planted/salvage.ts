@@ -1,5 +1,5 @@
 /**
- * Planted bugs in the repair of damaged and outdated copies.
+ * Planted bugs in the recovery of replicas whose files are damaged, or were restored from an old backup.
  *
  * @module
  */
@@ -10,7 +10,10 @@ import { substitute, substituteMethod } from "../../../storage/util/testing/subs
 import type { Bug } from "./bug.ts";
 import { fault, onEveryKey, type WrittenPlan } from "./script.ts";
 
-/** A bit flips in a block with the removal markers of the past. */
+/**
+ * The cluster starts with existing data. On node 2, a bit then flips in an SSTable block whose removal markers hide the
+ * older values of deleted keys.
+ */
 const DAMAGED_MARKERS: WrittenPlan = {
   engine: "lsm",
   hasPast: true,
@@ -19,8 +22,8 @@ const DAMAGED_MARKERS: WrittenPlan = {
 };
 
 /**
- * The third node misses some writes. The first has them, but its copy becomes outdated. The second loses its store
- * after the first has dropped that copy, and before its slow disk has taken everything back.
+ * Node 2 misses some writes, which nodes 0 and 1 store. Node 0's disk is then restored from an old backup, so node 0
+ * discards its outdated copy and fetches the data again. Before its slow disk has finished, node 1 loses its data.
  */
 const LOSS_AFTER_DROP: WrittenPlan = {
   hasPast: true,
@@ -34,7 +37,7 @@ const LOSS_AFTER_DROP: WrittenPlan = {
   ],
 };
 
-/** Bugs that make damage worse while they repair it. */
+/** Bugs that lose writes or bring back deleted keys while a replica is being recovered. */
 export const SALVAGE_BUGS: readonly Bug[] = [
   {
     name: "a salvage uncovers the older records below a hole",

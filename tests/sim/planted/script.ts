@@ -1,6 +1,6 @@
 /**
- * The parts from which the plans of planted bugs are written. Nothing here is drawn at random, so a plan stays the same
- * when the simulator learns to draw other calls or faults.
+ * Helpers for writing the plans (the calls and faults) of planted bugs by hand. Nothing here is random, so these plans
+ * stay the same when the simulator's generator gains new kinds of calls or faults.
  *
  * @module
  */
@@ -9,10 +9,13 @@ import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts"
 import { ATOMIC_VERBS, type AtomicVerb } from "../checkers/history.ts";
 import type { Plan, PlannedCall } from "../plans/plan.ts";
 
-/** The parts of a plan that differ from {@link USUAL}. The keys and the duration follow from the calls and faults. */
+/**
+ * A hand-written plan. It gives the clients' calls, and only those settings that differ from {@link USUAL}. The number
+ * of keys and the duration are derived from the calls and faults.
+ */
 export type WrittenPlan = Partial<Omit<Plan, "seed" | "keys" | "forMs">> & Pick<Plan, "clients">;
 
-/** A small cluster, so that a history takes little time and a node with a bug is soon asked. */
+/** The default settings of a plan. The cluster is small, so that a run is fast and requests soon reach every node. */
 const USUAL = {
   nodes: 3,
   engine: "memory",
@@ -22,7 +25,10 @@ const USUAL = {
   timeoutMs: 1_000,
 } as const;
 
-/** Completes a plan. The seed decides only what no plan can: delays, ids, and what a crash leaves on a disk. */
+/**
+ * Turns a hand-written plan into a full one by adding the defaults. The seed decides only the details that a plan
+ * cannot specify: delays, ids, and which unsynced data survives a crash.
+ */
 export function completePlan(written: WrittenPlan, seed: number): Plan {
   const calls = written.clients.flat();
   const faults = (written.faults ?? []).toSorted((a, b) => a.atMs - b.atMs);
@@ -34,7 +40,7 @@ export function completePlan(written: WrittenPlan, seed: number): Plan {
   return { ...USUAL, members: written.nodes ?? USUAL.nodes, ...written, seed, faults, keys, forMs };
 }
 
-/** A fault of one node, of several, or of all. The unit of `amount` depends on the kind; see {@link Fault}. */
+/** Describes a fault that hits one node, several, or all. For the unit of `amount`, see {@link Fault}. */
 export function fault(
   kind: FaultKind,
   nodes: number | readonly number[] | "all",
@@ -45,19 +51,19 @@ export function fault(
   return { kind, nodes: nodes === "all" ? [] : [nodes].flat(), atMs, lastsMs, amount, draw: atMs };
 }
 
-/** The same fault hits each of three nodes, one after the other. */
+/** Returns three faults of the same kind, which hit nodes 0, 1 and 2 one after another. */
 export function inTurn(kind: FaultKind, lastsMs: number, amount = 0): Fault[] {
   return [0, 1, 2].map((node) => fault(kind, node, 1_000 + node * (lastsMs + 500), lastsMs, amount));
 }
 
-/** A call of a script: its kind or its atomic verb, its time within the round, and its options. */
+/** One call in a client's script: the operation, its time from the start of the round, and its options. */
 export type TimedCall = readonly [
   what: PlannedCall["kind"] | AtomicVerb,
   atMs?: number,
   options?: Partial<PlannedCall>,
 ];
 
-/** The option of a write that uses the context of its client's last read. */
+/** Makes a write pass the context (the versions seen) from its client's last read of the key. */
 export const INFORMED = { informed: true } as const;
 
 function planCall([what, atMs = 0, options]: TimedCall, fromMs: number, key: number): PlannedCall {
@@ -66,7 +72,10 @@ function planCall([what, atMs = 0, options]: TimedCall, fromMs: number, key: num
   return { ...call, atMs: fromMs + atMs, key, informed: false, quorum: 0, sizeBytes: 0, ...options };
 }
 
-/** Each client repeats its script in every round. A round uses one key: by default a new one. */
+/**
+ * Plans one client per script, which repeats that script in every round. All calls of a round use the same key. By
+ * default each round has a new key; with `keys`, the rounds cycle through that many keys.
+ */
 export function inRounds(
   { rounds, everyMs, keys = rounds }: Readonly<{ rounds: number; everyMs: number; keys?: number }>,
   ...scripts: readonly (readonly TimedCall[])[]
@@ -80,12 +89,15 @@ export function inRounds(
   );
 }
 
-/** Each client runs its script on twelve keys at almost the same time. So every node is the first owner of some. */
+/**
+ * Plans one client per script, which runs that script on twelve keys, 30 ms apart. With so many keys, every node is
+ * likely to be the first owner of some of them.
+ */
 export function onEveryKey(...scripts: readonly (readonly TimedCall[])[]): Plan["clients"] {
   return inRounds({ rounds: 12, everyMs: 30 }, ...scripts);
 }
 
-/** The clients of {@link traffic} go through this list, each from another place. */
+/** The call sequences that the clients of {@link traffic} cycle through. Each client starts at a different entry. */
 const HABITS: readonly (readonly TimedCall[])[] = [
   [["get"], ["put", 0, INFORMED], ["get"]],
   [["put"]],
@@ -97,7 +109,10 @@ const HABITS: readonly (readonly TimedCall[])[] = [
 ];
 const HOT_KEYS = 5;
 
-/** Three clients read, write and delete a few keys, with fresh contexts, old ones and none. At times they collide. */
+/**
+ * Plans three clients that read, write and delete a few keys, sometimes the same key at the same time. Their writes
+ * pass a current context, an outdated one, or none.
+ */
 export function traffic(forMs: number, everyMs = 250): Plan["clients"] {
   return [1, 2, 3].map((client) =>
     Array.from(

@@ -1,5 +1,5 @@
 /**
- * Planted bugs in the commands for collections, in MULTI and in WATCH.
+ * Planted bugs in the Redis commands for collections (such as hashes and lists), in MULTI and in WATCH.
  *
  * @module
  */
@@ -15,24 +15,30 @@ import type { Bug } from "./bug.ts";
 import { fault, inRounds, onEveryKey, type TimedCall, type WrittenPlan } from "./script.ts";
 import { watchOnlyExistence, watchOnlyTheRead } from "./watch.ts";
 
-/** Each client makes the same calls in every round, all on one key of the type `anytype`. */
+/**
+ * Plans one client per list of commands. In every round, all clients send their commands at the same time to a single
+ * key, which may hold any Redis type.
+ */
 function racing(...verbs: readonly (readonly AtomicVerb[])[]): WrittenPlan {
   const call = (verb: AtomicVerb): TimedCall => [verb, 0, verb === "PEXPIRE" ? { ttlMs: 3_600_000 } : {}];
   const scripts = verbs.map((own) => own.map(call));
   return { types: ["anytype"], clients: inRounds({ rounds: 12, everyMs: 200, keys: 1 }, ...scripts) };
 }
 
-/** Calls that write nothing keep the leader busy, so that several transactions wait for the same batch. */
+/**
+ * Six clients run WATCH transactions on one key. A seventh keeps the leader busy with SREMs that remove nothing, so
+ * that several transactions queue up and run in the same batch.
+ */
 const BUSY = racing(...Array(6).fill(["WATCH"]), Array(8).fill("SREM"));
 
-/** A node misses the last writes to large lists. When it is back, its client is the first to read them. */
+/** Node 2 is down during the last push to some large lists. After it has returned, its client reads them first. */
 const AWAY: WrittenPlan = {
   types: Array(12).fill("anytype"),
   clients: onEveryKey([["RPUSH"], ["RPUSH"], ["RPUSH", 3_000]], [], [["LRANGE", 8_000]]),
   faults: [fault("kill", 2, 2_000, 3_000)],
 };
 
-/** Bugs in the steps of Redis clients. */
+/** Bugs in Redis transactions, and in the commands for collections. */
 export const STEP_BUGS: readonly Bug[] = [
   {
     name: "a MULTI runs its commands one by one",

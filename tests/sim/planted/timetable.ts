@@ -1,32 +1,38 @@
 /**
- * The plans that several lists of planted bugs share. Each forces a situation, and does so on several keys or nodes. So
- * it depends neither on the placement of a key nor on the exact time of a message.
+ * Plans of calls and faults that several files of planted bugs share. Each plan forces one situation, and repeats it on
+ * several keys or nodes, so that it depends neither on which nodes own a key nor on the exact timing of a message.
  *
  * @module
  */
 
 import { fault, INFORMED, inRounds, inTurn, onEveryKey, traffic, type WrittenPlan } from "./script.ts";
 
-/** All replicas must acknowledge a write, and a read asks only one. So a false acknowledgement soon shows. */
+/** A write needs all three replicas, and a read only one. So a read soon exposes a replica that lacks a write. */
 export const ALL_WRITE = { n: 3, r: 1, w: 3 } as const;
 
-/** Each key has one owner. While the owner is down, the hint of a fallback is the only copy of a write. */
+/** Each key has one owner. While that owner is down, the hint on a fallback node is the only copy of a write. */
 export const ONE_COPY = { n: 1, r: 1, w: 1 } as const;
 
-/** No hint fits, so a node that was down has really missed its writes, as after a long outage. */
+/** Leaves no room for hints, so a node never gets the writes that it missed by handoff, as after a long outage. */
 export const NO_HINTS = { hintBytes: 1 } as const;
 
-/** For bugs that show without faults, or at the end of a history, when one node is down. */
+/**
+ * Ordinary traffic without faults. It exposes the bugs that need no fault, and those that show in the final check of
+ * a history, during which one node is down.
+ */
 export const CALM: WrittenPlan = { clients: traffic(2_000, 100) };
 
-/** Each node is cut off from the others for a while, but not from the clients. So the replicas hold different data. */
+/** A network partition isolates each node in turn from its peers, but not from clients, so the replicas diverge. */
 export const APART: WrittenPlan = {
   clients: traffic(9_000),
   faults: inTurn("two-way-partition", 2_000),
   timeoutMs: 500,
 };
 
-/** Each node in turn receives writes, but nobody hears it. So clients send their writes again through other nodes. */
+/**
+ * Each node in turn still receives writes, but everything that it sends is lost. The clients get no response, and
+ * therefore retry their writes through other nodes.
+ */
 export const TORN: WrittenPlan = {
   clients: inRounds({ rounds: 6, everyMs: 1_000 }, [["put", 100]], [["put", 200]], [["put", 300]]),
   faults: inTurn("one-way-partition", 1_500, 1),
@@ -39,12 +45,12 @@ export const MISSED: WrittenPlan = {
   faults: [fault("kill", 2, 1_000, 2_000)],
 };
 
-/** Keys are written in the first half second. From `fromMs` on, three clients read them. */
+/** Plans three clients. The first writes twelve keys in the first half second, and from `fromMs` on all read them. */
 export function readLater(fromMs: number): WrittenPlan["clients"] {
   return onEveryKey([["put", 0], ["get", fromMs]], [["get", fromMs + 500]], [["get", fromMs + 1_000]]);
 }
 
-/** Node 0 loses its store while the other two nodes are down. It is restarted again before they return. */
+/** Node 0 loses its data while both other nodes are down, and restarts once more before it can fetch it from them. */
 export const WIPED_ALONE: WrittenPlan = {
   quorum: ALL_WRITE,
   clients: readLater(8_000),
@@ -56,7 +62,10 @@ export const WIPED_ALONE: WrittenPlan = {
   ],
 };
 
-/** Node 0 loses its store, and must fetch partitions of several pages. Then it is the only node that answers reads. */
+/**
+ * Node 0 loses its data, and must fetch partitions that are too large for one page of keys. Then nodes 1 and 2 go down,
+ * so that node 0 alone answers the reads.
+ */
 export const WIPED_PAGES: WrittenPlan = {
   ...{ quorum: ALL_WRITE, partitions: 2, pageKeys: 2, clients: readLater(5_500) },
   faults: [fault("wipe", 0, 1_000, 50), fault("kill", 1, 5_000, 2_000), fault("kill", 2, 5_000, 2_000)],

@@ -1,5 +1,5 @@
 /**
- * Planted bugs in garbage collection: of tombstones, and of the history of values.
+ * Planted bugs in garbage collection, which removes tombstones and prunes obsolete entries from version vectors.
  *
  * @module
  */
@@ -14,30 +14,33 @@ import { substitute, substituteIn, substituteMethod } from "../../../storage/uti
 import * as agreedList from "../../../actors/repair/agreed_list.ts";
 import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 
-/** A node merges a copy that may be outdated, and never drops it. */
+/**
+ * Plants a bug: a node whose data may predate a tombstone collection always merges that data with the other replicas,
+ * even when it should discard it.
+ */
 function alwaysMerge(): void {
   substitute(recoveryModule, () => ({ chooseRecovery: () => "merge" }));
 }
 
-/** The collector goes on without the members that do not answer. */
+/** Plants a bug: tombstone collection continues without the members that do not respond, instead of requiring all. */
 function collectWithoutAll(): void {
   substituteMethod(Collector.prototype, "requireAll", () => () => {});
   substitute(gcRules, (original) => ({
     selectAgreedKeys: (keys, owners) => original.selectAgreedKeys(keys, owners.filter(({ ok }) => ok)),
   }));
-  // The owner that was away notices that it has missed a round. It would drop its copy, and so hide the bug.
+  // Otherwise the owner that was down would notice the missed collection and discard its copy, hiding the bug.
   alwaysMerge();
 }
 
 const AT_ALL = { quorum: 3 } as const;
 
-/** A node is down while keys are deleted, and for longer than a collection would take without it. */
+/** Node 2 is down while keys are deleted, and stays down long enough for a buggy collector to remove the tombstones. */
 const AWAY_THROUGH_DELETES: WrittenPlan = {
   clients: onEveryKey([["put", 500, AT_ALL], ["get", 3_500], ["del", 4_500, INFORMED], ["get", 25_000]]),
   faults: [fault("kill", 2, 2_500, 20_000)],
 };
 
-/** The same, but the keys are overwritten twice. */
+/** Node 2 is down while keys are overwritten twice, and long enough for their version vectors to be pruned. */
 const AWAY_THROUGH_OVERWRITES: WrittenPlan = {
   ...NO_HINTS,
   ...AWAY_THROUGH_DELETES,
@@ -48,7 +51,10 @@ const AWAY_THROUGH_OVERWRITES: WrittenPlan = {
   ),
 };
 
-/** Repeats a plan with new keys and another absent node, because nothing is collected while the leader is away. */
+/**
+ * Extends a plan with a second pass on new keys, in which the faults hit node 1. The node that is down in the first
+ * pass may happen to lead tombstone collection, and then nothing would be collected in that pass.
+ */
 function againWithNode1({ clients, faults = [], ...settings }: WrittenPlan): WrittenPlan {
   const laterMs = 40_000, keys = 12;
   return {
@@ -60,15 +66,15 @@ function againWithNode1({ clients, faults = [], ...settings }: WrittenPlan): Wri
   };
 }
 
-/** The disk of a node is restored to its state before keys were deleted, after the tombstones were collected. */
+/** Keys are deleted, and their tombstones are collected. Then node 1 is restored from a backup that has the values. */
 const PUT_BACK: WrittenPlan = {
   clients: AWAY_THROUGH_DELETES.clients,
   faults: [fault("kill", 1, 2_500, 100), fault("disk-rollback", 1, 20_000, 100)],
 };
 
 /**
- * A node keeps hints while its disk is backed up. It delivers them, and the keys are deleted and collected. Then
- * the backup is restored, so that the node has the old hints again.
+ * Node 1's disk is backed up while it holds hints. The node delivers the hints, the keys are deleted, and their
+ * tombstones are collected. Then the backup is restored, so that node 1 has the old hints again.
  */
 const HINTS_PUT_BACK: WrittenPlan = {
   nodes: 4,
@@ -84,7 +90,10 @@ const HINTS_PUT_BACK: WrittenPlan = {
   ],
 };
 
-/** Two nodes are down in turn, and the others keep hints for them. Deletes of other keys make the collector work. */
+/**
+ * Nodes 3 and 2 are down in turn, and other nodes store hints for them. Meanwhile a second client deletes other keys,
+ * so that there are tombstones to collect.
+ */
 const HINTS_THROUGH_COLLECTION: WrittenPlan = {
   ...{ nodes: 4, quorum: ONE_COPY, sloppy: true },
   clients: inRounds({ rounds: 36, everyMs: 400 }, [["put"]], [["put", 100], ["get", 100], [
@@ -95,9 +104,12 @@ const HINTS_THROUGH_COLLECTION: WrittenPlan = {
   faults: [fault("kill", 3, 1_000, 6_000), fault("kill", 2, 8_000, 6_000)],
 };
 
-/** During a round, its keys are written and deleted again. One owner misses the second delete. */
+/**
+ * While a round of tombstone collection is under way, the keys that it has listed for removal are written and deleted
+ * again. A network partition makes node 2 miss the second delete.
+ */
 const DELETED_AGAIN: WrittenPlan = {
-  timeoutMs: 20_000, // so the round waits from second 15 to 41
+  timeoutMs: 20_000, // a collection waits longer than this timeout: from about 15 s to 41 s
   clients: onEveryKey([
     ["put", 500, AT_ALL],
     ["get", 900],
@@ -110,7 +122,10 @@ const DELETED_AGAIN: WrittenPlan = {
   faults: [fault("two-way-partition", 2, 17_000, 16_000)],
 };
 
-/** A member collects whatever its index holds at the end of the round. */
+/**
+ * Plants a bug: at the end of a collection round, a member removes all tombstones that it holds by then, instead of
+ * only those that were listed at the start.
+ */
 function ignoreList(): void {
   substituteMethod(
     agreedList.AgreedList.prototype,
@@ -125,7 +140,7 @@ function ignoreList(): void {
   }));
 }
 
-/** Bugs that collect too early, or accept data that is older than a collection. */
+/** Bugs that collect tombstones too early, or that accept data from before a collection. */
 export const COLLECTION_BUGS: readonly Bug[] = [
   {
     name: "writes from before a tombstone collection are accepted",
@@ -160,7 +175,7 @@ export const COLLECTION_BUGS: readonly Bug[] = [
     plan: HINTS_THROUGH_COLLECTION,
     plant: () => {
       substituteIn("replica_store/hint_store.ts", gcRoundsModule, { predatesRound: () => false });
-      // The rounds are short. Otherwise the hints would be delivered before the collection.
+      // Collect often and without waiting. Otherwise the hints would be delivered before any collection.
       return { internals: { tuning: { gcEveryMs: 100, gcWaitMs: 0 } } };
     },
   },

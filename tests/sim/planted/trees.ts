@@ -1,5 +1,5 @@
 /**
- * Planted bugs in hash trees, and in comparing replicas by them.
+ * Planted bugs in hash trees (Merkle trees), and in anti-entropy, which uses them to compare replicas.
  *
  * @module
  */
@@ -16,7 +16,10 @@ import * as leavesModule from "../../../actors/replica_store/saved_leaves.ts";
 import * as exchangeModule from "../../../actors/repair/exchange.ts";
 import { NO_ANSWER } from "../../../actors/repair/testing/side.ts";
 
-/** Lets all hash trees ignore the changes for which `isHeard` is false. `before` is null if the key is new. */
+/**
+ * Plants a bug: hash trees ignore each update of a key for which `isHeard` returns false. `before` is the key's
+ * previous hash, or null if the key is new.
+ */
 function deafenTrees(isHeard: (before: ObjectHash | null) => boolean): void {
   substitute(hashTreeModule, (original) => ({
     HashTree: class extends original.HashTree {
@@ -27,7 +30,7 @@ function deafenTrees(isHeard: (before: ObjectHash | null) => boolean): void {
   }));
 }
 
-/** Lets each hash tree add a number of its own to the hashes of all objects. */
+/** Plants a bug: each hash tree adds a different number to its objects' hashes, so equal replicas seem to differ. */
 function saltTrees(): void {
   let trees = 0;
   substitute(hashTreeModule, (original) => ({
@@ -53,7 +56,10 @@ function saltTrees(): void {
   }));
 }
 
-/** Leaves the trees in memory right, but does not save a leaf after an overwrite. */
+/**
+ * Plants a bug: a hash tree's leaves are saved to disk only when its number of keys has changed, and so not after an
+ * overwrite. The tree in memory stays correct.
+ */
 function saveLeavesSeldom(): void {
   const savedKeys = new WeakMap<hashTreeModule.HashTree, number>();
   substitute(leavesModule, (original) => ({
@@ -64,7 +70,7 @@ function saveLeavesSeldom(): void {
   }));
 }
 
-/** When it copies a whole partition, takes the first page of objects for the last. */
+/** Returns options under which an exchange that copies a whole partition stops after the first page of objects. */
 function firstPageOnly(options: ExchangeOptions): ExchangeOptions {
   const theirs: Side = {
     ask: async (kind, body) => ({ ...await options.theirs.ask(kind, body) as object, next: null }) as never,
@@ -105,7 +111,7 @@ export const TREE_BUGS: readonly Bug[] = [
     plant: () =>
       substitute(exchangeModule, (original) => ({
         exchange: (options) => {
-          if (options.isOneWay) return original.exchange(options); // a backfill, not a comparison
+          if (options.isOneWay) return original.exchange(options); // leave backfills intact
           const broken = { ask: () => Promise.reject(NO_ANSWER) };
           return original.exchange({ ...options, mine: broken }).then((outcome) => ({
             ...outcome,

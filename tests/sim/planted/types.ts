@@ -13,7 +13,10 @@ import * as conflictsModule from "../../../actors/dynamo/object/conflicts.ts";
 import * as expirerModule from "../../../actors/repair/expirer.ts";
 import * as givingUp from "../../../net/client/giving_up.ts";
 
-/** Plants a bug: the leader deletes each key that an expirer names, even if its value has not expired. */
+/**
+ * Plants a bug: when a node's expirer reports that its own copy of a key has expired, the key is deleted even if the
+ * current value has not expired.
+ */
 function deleteWhatExpirerNames(): void {
   const named = new WeakSet<Uint8Array>();
   substitute(expirerModule, ({ expire }) => ({
@@ -33,13 +36,13 @@ function deleteWhatExpirerNames(): void {
 
 const KEYS = 4;
 
-/** Clients take turns on a few keys of one type. */
+/** Plans one client per script, which repeats that script in 20 rounds that cycle through four keys of type `type`. */
 function onKeysOf(type: KeyType, ...scripts: readonly (readonly TimedCall[])[]): WrittenPlan {
   const clients = inRounds({ rounds: 20, everyMs: 500, keys: KEYS }, ...scripts);
   return { clients, types: Array(KEYS).fill(type), replaces: true, timeoutMs: 5_000 };
 }
 
-/** Each node is killed after it has stored increments, and before it has answered. */
+/** All nodes are killed after they have received increments, but before their slow disks let them respond. */
 const INTERRUPTED: WrittenPlan = {
   ...onKeysOf("counter", [["add", 450]], [["add", 450]], [["add", 450]]),
   faults: [3_000, 6_000, 9_000].flatMap((atMs) =>
@@ -49,7 +52,7 @@ const INTERRUPTED: WrittenPlan = {
   ),
 };
 
-/** Times to live are removed while node 2 is down. It returns with copies that have expired. */
+/** The keys' times to live are removed while node 2 is down. When node 2 returns, its stale copies have expired. */
 const EXTENDED: WrittenPlan = {
   ...{ types: Array(12).fill("counter"), replaces: true, timeoutMs: 5_000 },
   clients: onEveryKey([["put", 0, { ttlMs: 4_000 }], ["expire", 2_000], ["get", 10_000]]),

@@ -32,7 +32,7 @@ export function substituteCreate(create: typeof createVersion): void {
   substituteIn("replica_store/version_creator.ts", objectModule, { createVersion: create });
 }
 
-/** Replaces the function with which a replica merges an incoming object into its own. Reads merge as usual. */
+/** Replaces the function with which a replica merges an incoming object into its own. Reads still merge correctly. */
 function substituteMerge(wrong: typeof merge): void {
   substituteIn("replica_store/replica_store.ts", mergeModule, { merge: wrong });
 }
@@ -42,7 +42,7 @@ function substituteDecode(decodeSeen: typeof contextModule.decodeSeen): void {
   substituteIn("replica_store/version_creator.ts", contextModule, { decodeSeen });
 }
 
-/** Creates versions as usual, then passes the object through `change`. */
+/** Returns a `createVersion` that works as usual, but then passes the resulting object through `change`. */
 export function creating(change: (object: StoredObject, write: Write) => StoredObject): typeof createVersion {
   return (local, write): Created => {
     const outcome = createVersion(local, write);
@@ -50,7 +50,7 @@ export function creating(change: (object: StoredObject, write: Write) => StoredO
   };
 }
 
-/** Merges as usual, then passes the object through `change`. */
+/** Returns a `merge` that works as usual, but then passes the merged object through `change`. */
 function merging(change: (object: StoredObject) => StoredObject): typeof merge {
   return (a, b) => change(merge(a, b));
 }
@@ -59,7 +59,7 @@ function isSame(a: Dot, b: Dot): boolean {
   return a.writerId === b.writerId && a.counter === b.counter;
 }
 
-/** Sort the siblings by dot, and remove duplicates. */
+/** Sorts the siblings by their dots (writer id and counter), and removes duplicates. */
 function sorted(siblings: readonly Sibling[]): Sibling[] {
   const once = siblings.filter(({ dot }, index) =>
     siblings.findIndex((other) => isSame(other.dot, dot)) === index
@@ -69,23 +69,23 @@ function sorted(siblings: readonly Sibling[]): Sibling[] {
   );
 }
 
-/** The smallest clock that covers all dots of the siblings. */
+/** Returns the smallest version vector that covers the dot (writer id and counter) of every sibling. */
 function clockOf({ siblings }: StoredObject): VersionVector {
   return siblings.map(({ dot }) => dot).reduce(withDot, EMPTY_VECTOR);
 }
 
-/** Keeps only the new version, without the siblings that it does not replace. */
+/** Keeps only the newly written version, and wrongly drops the concurrent siblings that should stay beside it. */
 function alone(object: StoredObject, { dot }: Write): StoredObject {
   const siblings = object.siblings.filter((sibling) => isSame(sibling.dot, dot));
   return siblings.length === 0 ? object : { ...object, siblings };
 }
 
-/** Keeps all siblings of both objects, although the clocks say that some were replaced. */
+/** A buggy merge that keeps all siblings of both objects, even those that the version vectors show as replaced. */
 function mergeWithoutClock(a: StoredObject, b: StoredObject): StoredObject {
   return { ...merge(a, b), siblings: sorted([...a.siblings, ...b.siblings]) };
 }
 
-/** Removes all knowledge of replaced writes: the clock covers only the siblings. */
+/** Shrinks an object's version vector to cover only its siblings, so that it forgets which writes they replaced. */
 function forgetful(object: StoredObject): StoredObject {
   return { vector: clockOf(object), siblings: object.siblings };
 }
@@ -96,12 +96,12 @@ function everlasting(object: StoredObject): StoredObject {
   return { ...object, siblings };
 }
 
-/** Lets a deleted key forget which versions the delete replaced. */
+/** If the object holds only tombstones, makes it forget which versions the delete replaced. */
 function afterDelete(object: StoredObject): StoredObject {
   return object.siblings.every(({ tombstone }) => tombstone) ? forgetful(object) : object;
 }
 
-/** Drops tombstones, and the knowledge of what they replaced, as soon as there is another sibling. */
+/** If the object has tombstones, makes it forget what they replaced, and drops them if it also has a live value. */
 function withoutTombstones(object: StoredObject): StoredObject {
   const live = object.siblings.filter(({ tombstone }) => !tombstone);
   if (live.length === object.siblings.length) return object;
@@ -114,7 +114,7 @@ function latest(object: StoredObject): StoredObject {
   return { ...object, siblings: [siblings.reduce((a, b) => b.wallMs > a.wallMs ? b : a)] };
 }
 
-/** Merges without the filter that drops the first attempt of a re-sent write. */
+/** A buggy merge that keeps the first attempt of a retried write as a sibling, instead of dropping it. */
 function mergeKeepingAbandoned(a: StoredObject, b: StoredObject): StoredObject {
   const all = [...a.siblings, ...b.siblings];
   const masked = ({ vector, siblings }: StoredObject): StoredObject => ({
@@ -126,8 +126,9 @@ function mergeKeepingAbandoned(a: StoredObject, b: StoredObject): StoredObject {
 }
 
 /**
- * Lets the stores treat every attempt of a write as the first. The checkers recognise a re-sent write by its marker, so
- * they are told the true attempt. Otherwise they would report what they allow every re-sent write.
+ * Plants a bug: the stores treat every attempt of a write as the first, so a retry is not marked as one. The checkers
+ * still get the true attempt numbers. They tolerate some effects of a retried write, and would otherwise report those
+ * effects instead of the bug.
  */
 function withoutRetryMarkers(): void {
   const attempts = new Map<string, number | undefined>();
@@ -142,7 +143,7 @@ function withoutRetryMarkers(): void {
     });
 }
 
-/** Lets every store take the same writer id at each start. */
+/** Plants a bug: a store reuses the same writer id at every start, even after it has lost its version counter. */
 export function withOldActorId(): void {
   substitute(objectStoreModule, (original) => ({
     ObjectStore: class extends original.ObjectStore {
@@ -151,7 +152,10 @@ export function withOldActorId(): void {
   }));
 }
 
-/** Node 2 misses a delete, and a put beside it. The others have restarted, so these writes have new writer ids. */
+/**
+ * Node 2 is down during a delete and a concurrent `put`. Nodes 0 and 1 have restarted before, so both writes have
+ * different writer ids than the value that node 2 holds.
+ */
 const DELETE_MISSED: WrittenPlan = {
   ...NO_HINTS,
   clients: onEveryKey([["put"], ["get", 1_500], ["del", 1_500, INFORMED]], [["put", 2_000]]),

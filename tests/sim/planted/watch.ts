@@ -4,7 +4,7 @@ import * as batchModule from "../../../actors/dynamo/atomic/batch.ts";
 import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
 import { substitute } from "../../../storage/util/testing/substitute.ts";
 
-/** Gives the changes a falsified view of their key. */
+/** Makes the leader decide each atomic change on false information about the key, which `falsify` supplies. */
 function misinform(falsify: (input: changeModule.ChangeInput) => Partial<changeModule.ChangeInput>): void {
   substitute(changeModule, ({ decideEffect }) => ({
     decideEffect: (change, input) => decideEffect(change, { ...input, ...falsify(input) }),
@@ -16,7 +16,10 @@ export function watchOnlyExistence(): void {
   misinform(() => ({ isUnwritten: () => true }));
 }
 
-/** Plants a bug: WATCH compares with the leader's read, and misses the earlier writes of the same batch. */
+/**
+ * Plants a bug: WATCH checks only the version that the leader read before it began a batch of changes, and so misses
+ * the writes of earlier changes in that batch.
+ */
 export function watchOnlyTheRead(): void {
   let hasSeenRead = false;
   substitute(

@@ -1,6 +1,6 @@
 /**
- * Counts which problems coincide in the plans of histories. A simulator may play every kind of fault, and still
- * never play two certain kinds at once. Then nobody knows whether a cluster survives both.
+ * Measures which combinations of faults occur in generated plans. A simulator might inject every kind of fault, and yet
+ * never inject two particular kinds together, which would leave that combination untested.
  */
 
 import { type Fault, type FaultKind, MEMBERSHIP } from "../../../storage/env/simulated/faults.ts";
@@ -8,7 +8,7 @@ import type { FaultLogEntry } from "../../../net/test_cluster/nemesis.ts";
 import { isAimed } from "../plans/past.ts";
 import type { Plan } from "../plans/plan.ts";
 
-/** The kinds of faults that may coincide with a membership change, in groups. */
+/** Groups of related faults. Each group should coincide with each kind of membership change in some plan. */
 export const GROUPS: Readonly<Record<string, readonly FaultKind[]>> = {
   "a bad network": [
     "message-loss",
@@ -48,14 +48,14 @@ const AWAY: ReadonlySet<FaultKind> = new Set([
 ]);
 /** How long a membership change usually takes without faults. */
 const CHANGE_MS = 3_000;
-/** A node that joins before this time joins a cluster without data. */
+/** A join before this time counts as part of setting up the cluster, which has no data to move yet. */
 const FOUNDED_MS = 3_000;
-/** A node that is away for at least this time counts as away for long. */
+/** A node that is down for at least this long counts as "a long absence". */
 const LONG_MS = 10_000;
 /** After this time the other nodes have noticed that a node is down, and keep hints for it. */
 const NOTICED_MS = 3_000;
 
-/** All traits that some history should have. */
+/** The combinations of faults and conditions, called traits, each of which should occur in some generated plan. */
 export const TRAITS: readonly string[] = [
   ...[...MEMBERSHIP].flatMap((kind) => Object.keys(GROUPS).map((group) => `${kind} during ${group}`)),
   "a newcomer dies while it copies",
@@ -109,7 +109,7 @@ function overlaps({ atMs }: Fault, other: Fault): boolean {
   return other.atMs < atMs + CHANGE_MS && other.atMs + other.lastsMs > atMs;
 }
 
-/** The machines that die while a change may be under way. */
+/** Returns the nodes that go down while a membership change is probably still in progress. */
 function deathsIn({ faults }: Plan, change: Fault): number[] {
   return faults
     .filter(({ kind, atMs }) => AWAY.has(kind) && atMs > change.atMs && atMs < change.atMs + CHANGE_MS)
@@ -133,11 +133,11 @@ export function census(plans: Iterable<Plan>): Map<string, number> {
   return counts;
 }
 
-/** The nemesis's log message for a membership change that was accepted. */
+/** The entries in the fault log which show that the cluster has accepted a membership change. */
 const BEGINS: ReadonlySet<string> = new Set(["is a member", "leaves", "is removed", "rebalances"]);
 /**
- * Count the machines that died during a membership change that was completed nevertheless. `endsMs` has the times
- * at which changes were completed.
+ * Counts the faults that took nodes down during a membership change which completed nevertheless. `endsMs` lists the
+ * times at which changes completed.
  */
 export function resumedMoves(faultLog: readonly FaultLogEntry[], endsMs: readonly number[]): number {
   const begins = faultLog.filter(({ what, atMs }) => BEGINS.has(what) && atMs >= FOUNDED_MS);

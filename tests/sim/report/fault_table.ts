@@ -1,4 +1,4 @@
-/** The table of all kinds of faults, for people who choose among them or write a plan by hand. */
+/** The table that `--list-faults` prints. It helps users to choose faults, or to write a plan by hand. */
 
 import { FAULT_KINDS, FAULTS } from "../../../storage/env/simulated/faults.ts";
 import { paint, table } from "../../../cli/common/paint.ts";
@@ -16,7 +16,7 @@ export function faultTable({ coloured }: { readonly coloured: boolean }): string
   return table(paint(coloured), HEADINGS, rows);
 }
 
-/** Write a range exactly and briefly, for example `-3.1536e11 to 3.1536e11`. */
+/** Formats a range compactly without rounding, for example `-3.1536e11 to 3.1536e11`. */
 function span(range: readonly [number, number]): string {
   return range.map((n) => Math.abs(n) < 1e6 ? `${n}` : n.toExponential().replace("+", "")).join(" to ");
 }

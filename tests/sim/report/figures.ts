@@ -8,30 +8,30 @@ import type { Past } from "../past.ts";
 import { resumedMoves } from "./census.ts";
 
 /**
- * These events need nodes that are not replicas of a key. They count hints, and writes that fallbacks acknowledged.
+ * The counts of hints and of writes that fallback nodes acknowledged. They stay zero unless nodes outnumber replicas.
  */
 export const HINT_FIGURES = ["hints taken", "hints delivered", "hints refused", "sloppy writes"] as const;
 
-/** These events need Redis clients. They count commands without an answer, by cause, and those that were re-sent. */
+/** The counts of Redis commands that timed out, lost their connection or were resent. They need Redis clients. */
 export const REDIS_FIGURES = ["silent nodes left", "connections lost", "sent again"] as const;
 
-/** These events need keys with a tag. They count only calls that have succeeded. */
+/** The counts of successful listings, of continued listings, and of writes that used a context from a listing. */
 export const LIST_FIGURES = ["listings", "cursors passed on", "listed contexts"] as const;
 
-/** These events need several nodes on a machine. Each counts the histories in which it has happened. */
+/** The events that need several nodes per machine. Each is counted at most once per history. */
 export const MACHINE_FIGURES = [
   "machines added",
   "machines replaced",
   "machines leaving",
   "machines removed",
-  // A wide change has two or three machines.
+  // A "wide" membership change adds or removes two or three machines at once.
   "wide joins",
   "wide removals",
   "lost in wide change",
   "shared disks full",
 ] as const;
 
-/** The events that are counted in every history, besides faults. Over many histories, each must occur. */
+/** The events other than faults that are counted in every history. A long run fails if one of them never occurs. */
 export const FIGURES = [
   "operations",
   "atomic calls",
@@ -62,7 +62,7 @@ export type Figure = (typeof FIGURES)[number];
 
 const QUORUM_FAILURES = /quorum-unmet|unavailable|timeout/;
 
-/** Count the events. Nodes count from their last start, so events before that are missing. */
+/** Counts the events of one history. A node resets its counters when it restarts, so some counts are too low. */
 export function figuresOf(
   operations: readonly ClientOperation[],
   cluster: Cluster,
@@ -131,7 +131,7 @@ export function figuresOf(
   };
 }
 
-/** How many nodes joined after the beginning. */
+/** Returns how many nodes joined the cluster during the history. */
 export function joinsOf({ faultLog }: Cluster): number {
   return faultLog.filter(({ what }) => what === "is a member").length;
 }

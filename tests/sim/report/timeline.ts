@@ -1,6 +1,6 @@
 /**
- * Combines everything that happened in a simulated history: calls of clients, messages, log lines and faults,
- * ordered by time. Watching a history does not change it.
+ * Builds the timeline of a simulated history: client calls, messages, log lines and faults, ordered by time. Recording
+ * these events does not change the history.
  */
 
 import type { CapturedPacket } from "../../../storage/env/simulated/links.ts";
@@ -20,7 +20,7 @@ import type {
   ViolationFound,
 } from "./timeline_events.ts";
 
-/** The records of a history that is played. */
+/** The messages and log lines that {@link watch} records during a simulation. */
 export interface Watched {
   /** All messages between machines. */
   readonly messages: readonly CapturedPacket[];
@@ -58,10 +58,10 @@ export function watch(): Watched & {
   };
 }
 
-/** The parts of a report that the timeline shows. A history that broke off has none. */
+/** The parts of a report that the timeline shows. A history that ended with an exception has no report. */
 export type Reported = Pick<Report, "operations" | "faultLog" | "violations">;
 
-/** Return all events, ordered by their beginning. Tests can replace `readings`. */
+/** Returns all events, ordered by start time. `readings` holds the decoders of messages, which tests can replace. */
 export function timelineOf(
   { messages, lines }: Watched,
   { operations, faultLog, violations }: Reported = { operations: [], faultLog: [], violations: [] },
@@ -84,7 +84,7 @@ export function timelineOf(
 
 // --- messages ------------------------------------------------------------------------------------------------
 
-/** The groups of messages. All others are about the connection. */
+/** The group of each message type. Types that are not listed belong to the group "connection". */
 const GROUPS: Readonly<Record<string, Group>> = {
   ...{ get: "request", put: "request", got: "answer", done: "answer", failed: "answer" },
   ...{ change: "request", apply: "request", changed: "answer", applied: "answer" },
@@ -105,9 +105,9 @@ function messageSent(
 }
 
 /**
- * Find the name that each client machine has in the history. Nothing records this directly. But a client sends a
- * message at the moment of its call. So a client's machine is the one that sent the most messages at the moments
- * of its calls.
+ * Returns a function that maps the name of a client's machine to the client's name in the history. Nothing records this
+ * mapping, so it is inferred: a client sends a request at the moment of each call, and so its machine is the sender
+ * whose messages most often coincide with its calls.
  */
 function namesOf(
   spoken: readonly Spoken[],
@@ -158,8 +158,8 @@ function callMade(operation: ClientOperation, isViolated: boolean): CallMade {
 }
 
 /**
- * The machine of each node id. Log lines show machine names instead, because ids are long. A node logs its id when
- * it starts to serve.
+ * Maps node ids to machine names, which the timeline shows in place of the long ids. The mapping comes from the line
+ * that each node logs when it starts serving.
  */
 function machinesOf(lines: readonly LogLine[]): ReadonlyMap<string, string> {
   return new Map(

@@ -4,98 +4,91 @@ import type { LogLine } from "../../../storage/env/simulated/simulation.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import type { Spoken } from "../../../net/test_cluster/instruments/tap.ts";
 
-/** The groups of messages. The text leaves out `gossip` and `connection` by default. */
+/** The groups of messages. The printed timeline omits `gossip` and `connection` by default. */
 export type Group =
-  /** A request of a client, direct or forwarded. */
+  /** A client's request, sent directly or forwarded by a node. */
   | "request"
   /** An answer to a request. */
   | "answer"
-  /** A question of a coordinator to a replica. */
+  /** A coordinator's read or write request to a replica. */
   | "replica"
-  /** An answer of a replica. */
+  /** A replica's response to a coordinator. */
   | "replica answer"
-  /** Messages about rings and repair, and questions of operators. */
+  /** Messages about the ring and about repair, and administrative requests. */
   | "control"
   /** Messages that nodes send all the time: gossip and pings. */
   | "gossip"
-  /** The beginning or the end of a connection. */
+  /** The opening or closing of a connection. */
   | "connection"
-  /** Data that cannot be read. */
+  /** Bytes that could not be decoded as a message. */
   | "bytes";
 
-/** A message. */
+/** A message that one machine sent to another. */
 export interface MessageSent extends Omit<Spoken, "sentMs" | "arrivedMs"> {
-  /** The type of the event. */
   readonly type: "message";
-  /** When it was sent. */
+  /** When the message was sent. */
   readonly atMs: number;
-  /** When it arrived; null if it has not arrived. */
+  /** When the message arrived; null if it never did. */
   readonly endMs: number | null;
-  /** The group of the message. */
   readonly group: Group;
 }
 
 /** A call of a client, from beginning to end. */
 export interface CallMade extends Pick<ClientOperation, "id" | "outcome"> {
-  /** The type of the event. */
   readonly type: "call";
   /** When the call began. */
   readonly atMs: number;
   /** When the call ended; null if it has not ended. */
   readonly endMs: number | null;
-  /** The client. */
+  /** The name of the client that made the call. */
   readonly who: string;
   /** The call as text. */
   readonly text: string;
-  /** The key. */
+  /** The key that the call reads or writes. */
   readonly key: string;
   /** The result as text. */
   readonly result: string;
-  /** Whether a violation names the call. */
+  /** Whether the call is part of the evidence for a violation. */
   readonly isViolated: boolean;
 }
 
-/** The beginning of a fault, or another step of the nemesis. */
+/** The start of a fault, or another action of the nemesis (the fault injector). */
 export interface FaultBegun {
-  /** The type of the event. */
   readonly type: "fault";
-  /** When it began. */
+  /** When the fault began. */
   readonly atMs: number;
-  /** The machines that it hit. Empty if it hit all machines or the network. */
+  /** The machines that the fault affects. Empty if it affects all machines or the whole network. */
   readonly who: readonly string[];
   /** The fault as text. */
   readonly text: string;
 }
 
-/** A line of a log. */
+/** A line that a node has logged. */
 export interface LineLogged {
-  /** The type of the event. */
   readonly type: "log";
-  /** When it was logged. */
+  /** When the line was logged. */
   readonly atMs: number;
-  /** The machine that logged it. */
+  /** The machine that logged the line. */
   readonly who: string;
-  /** The severity. */
   readonly level: LogLine["level"];
-  /** The message with its values. */
+  /** The log message, followed by its fields. */
   readonly text: string;
 }
 
-/** A violation. Its time is the end of the last call that it names. */
+/** A violation that a checker has found. It is placed at the end of the last call that it involves. */
 export interface ViolationFound {
-  /** The type of the event. */
   readonly type: "violation";
-  /** When the violation was certain. */
+  /** The time at which the violation became certain. */
   readonly atMs: number;
-  /** The name of the finding. */
+  /** The kind of violation, for example "an acknowledged write is lost". */
   readonly checker: string;
-  /** The details. */
+  /** The checker's description of this particular violation. */
   readonly text: string;
-  /** The key, if the finding is about one. */
+  /** The key that the violation concerns; null if it concerns no particular key. */
   readonly key: string | null;
-  /** The ids of the calls that the violation names. */
+  /** The ids of the calls that are the evidence for the violation. */
   readonly calls: readonly number[];
 }
 
-/** One event of a timeline. Times are true simulated milliseconds. */
+/** One event of a timeline. Times are milliseconds on the simulation's clock, not on a node's possibly wrong clock. */
 export type TimelineEvent = MessageSent | CallMade | FaultBegun | LineLogged | ViolationFound;

@@ -19,7 +19,7 @@ const FAULTS = [
   "join",
 ] as const;
 const DRAWN = planOf(2, { nodes: 4, ops: 60, engine: "memory", faults: FAULTS });
-/** A drawn reordering may be too short to hit any message. */
+/** Adds a long reordering fault, because the randomly generated ones may be too short to affect any message. */
 const PLAN = { ...DRAWN, faults: [fault("message-reordering", "all", 0, 2_000, 0.1), ...DRAWN.faults] };
 const eyes = watch();
 const report = await simulate(PLAN, eyes);
@@ -29,7 +29,7 @@ function ofType<T extends TimelineEvent["type"]>(timeline: readonly TimelineEven
   return timeline.filter((event): event is Extract<TimelineEvent, { type: T }> => event.type === type);
 }
 
-/** Types of messages that are sent only in some cases, so a history need not have them. */
+/** The message types that are sent only in special cases, so the test does not require them in the timeline. */
 const RARE = [
   "refused",
   "failed",

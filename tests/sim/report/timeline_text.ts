@@ -9,11 +9,11 @@ import type { Group, MessageSent, TimelineEvent } from "./timeline_events.ts";
 
 /** Which part of a timeline to print. */
 export interface PrintOptions {
-  /** The first time to print, in true simulated milliseconds. Default: the beginning. */
+  /** Omit events before this time, in milliseconds on the simulation's clock. Default: print from the start. */
   readonly fromMs?: number;
-  /** The last time to print. Default: the end. */
+  /** Omit events after this time. Default: print to the end. */
   readonly toMs?: number;
-  /** Print only messages and calls for this key. Faults and warnings are printed all the same. Default: every key. */
+  /** Print only the messages and calls for this key, plus all faults and warnings. Default: all keys. */
   readonly key?: string;
   /** Also print gossip, pings, the beginnings and ends of connections, and debug lines. Default: false. */
   readonly all?: boolean;
@@ -31,7 +31,7 @@ const NOISE: ReadonlySet<Group> = new Set(["gossip", "connection"]);
 /** The greatest width of the column with machine names. */
 const WIDEST = 24;
 
-/** Print a timeline. */
+/** Formats a timeline as text. A last line counts the routine events that were omitted, if any. */
 export function printTimeline(events: readonly TimelineEvent[], options: PrintOptions = {}): string {
   const { fromMs = -Infinity, toMs = Infinity, key, all = false } = options;
   const concerning = events.filter((event) => key === undefined || isAbout(event, key));
@@ -64,7 +64,7 @@ function isNoise(event: TimelineEvent): boolean {
   return event.type === "message" ? NOISE.has(event.group) : event.type === "log" && event.level === "debug";
 }
 
-/** Count the events that were not printed, the most frequent first. */
+/** Returns a line that counts the omitted events by type, the most frequent first. */
 function leftOut(events: readonly TimelineEvent[]): string {
   const nameOf = (event: TimelineEvent) =>
     event.type !== "message"

@@ -1,3 +1,8 @@
+/**
+ * Tests disaster recovery after two of three nodes are permanently lost. Following the advice of `denamo status` must
+ * bring the cluster back with its keys and users.
+ */
+
 import { Client } from "../../../../mod.ts";
 import { assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { Fleet } from "../../helpers/fleet.ts";

@@ -1,4 +1,7 @@
-/** Runs the nightly backup of `cli/docs/operate/backups.md`, and the way back, on real nodes with a secret. */
+/**
+ * Runs the nightly restic backup of `cli/docs/operate/backups.md` on real nodes with a cluster secret. Backups must be
+ * incremental, old snapshots must expire, and deleted keys must be restorable.
+ */
 
 import { assert, assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { Fleet } from "../../helpers/fleet.ts";
@@ -15,7 +18,10 @@ import {
 import { blocksOf, EXPORT_CONFIG } from "../../helpers/manual_commands.ts";
 
 const [VARIABLES] = blocksOf("Nightly backups") as [string];
-/** The nodes of this test run as root. `tests/real_processes/packaging/night/debian_package_test.ts` tests the separation of the accounts. */
+/**
+ * The nodes of this test run as root. `tests/real_processes/packaging/night/debian_package_test.ts` tests the
+ * separation of the accounts.
+ */
 const SCRIPT = Deno.readTextFileSync(new URL("cli/conf/denamo-backup", ROOT))
   .replace("account=denamo", "account=root");
 const DENO_DIR = await denoDir();

@@ -1,4 +1,7 @@
-/** Runs `denamo bench` on real nodes. */
+/**
+ * Runs `denamo bench` against real nodes. Every workload must succeed, and the command must remove its keys afterwards,
+ * even if it is interrupted while a node is down.
+ */
 
 import { assert, assertEquals } from "../../../../storage/util/testing/assert.ts";
 import type { BenchReport } from "../../../../cli/bench/report.ts";

@@ -1,4 +1,7 @@
-/** On real processes, a member that was away does not let values expire whose time to live was extended meanwhile. */
+/**
+ * Extends the TTLs of keys while one member is down or paused. When that member returns with the old TTLs, it must not
+ * expire the keys (item 76 of `tests/FAULTS.md`).
+ */
 
 import { Redis } from "ioredis";
 import { Client } from "../../../../mod.ts";

@@ -1,3 +1,8 @@
+/**
+ * Injects disk read errors into real nodes through an `LD_PRELOAD` library. A node must distinguish a bad sector from
+ * an outage of the whole volume, and repairing the damaged table must not resurrect deleted keys.
+ */
+
 import { existsSync } from "node:fs";
 import { encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../../storage/util/testing/assert.ts";

@@ -1,4 +1,4 @@
-/** Tests that run at the same time never get the same port. */
+/** Tests the helper `../ports.ts`: processes that allocate ports concurrently must never get the same port. */
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { Scratch } from "../harness.ts";

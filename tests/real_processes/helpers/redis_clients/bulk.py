@@ -1,4 +1,4 @@
-"""The redis-py loads of bulk_drivers.ts. Prints the number of errors of each kind, as a JSON object."""
+"""Runs the redis-py workloads of bulk_drivers.ts, and prints the number of errors of each kind as a JSON object."""
 
 import json
 import sys

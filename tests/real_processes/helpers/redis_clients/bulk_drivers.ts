@@ -1,4 +1,7 @@
-/** The tools with which `tests/real_processes/overload/night/bulk_load_test.ts` writes and reads many keys. */
+/**
+ * The clients and tools with which `tests/real_processes/overload/night/bulk_load_test.ts` writes and reads keys in
+ * bulk: the native client, redis-py, Redis's command-line tools, HTTP, and denamo's import and export.
+ */
 
 import { Buffer } from "node:buffer";
 import { randomBytes } from "node:crypto";

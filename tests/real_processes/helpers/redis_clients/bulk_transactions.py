@@ -1,4 +1,4 @@
-"""The long transactions of bulk_drivers.ts. Fails unless each command has counted exactly once."""
+"""Runs the long transactions of bulk_drivers.ts, and fails unless each command was applied exactly once."""
 
 import json
 import sys

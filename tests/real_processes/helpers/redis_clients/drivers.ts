@@ -1,6 +1,6 @@
 /**
- * Programs that drive the Redis libraries of other languages. A driver reads a line with a method and its arguments,
- * and prints the result as JSON. A string is an error.
+ * Builds and calls drivers: small programs through which tests use the Redis libraries of other languages. A driver
+ * reads one line with a method and its arguments, and prints the result as JSON. A JSON string denotes an error.
  */
 
 import { delimiter } from "node:path";

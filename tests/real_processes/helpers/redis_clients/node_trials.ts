@@ -1,4 +1,7 @@
-/** The program that uses libraries from npm. `tests/real_processes/redis/night/libraries_during_failover_test.ts` says what a trial is. */
+/**
+ * The source of a program that checks Redis libraries from npm, such as rate limiters and locks, during a failover.
+ * `tests/real_processes/redis/night/libraries_during_failover_test.ts` runs it, and defines the term "trial".
+ */
 
 /** The libraries, in the latest versions that the trials were tried with. */
 export const NODE_PACKAGES: readonly string[] = [

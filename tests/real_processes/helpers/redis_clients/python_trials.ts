@@ -1,4 +1,7 @@
-/** The program that uses libraries from PyPI. `tests/real_processes/redis/night/libraries_during_failover_test.ts` says what a trial is. */
+/**
+ * The source of a program that checks Redis libraries from PyPI, such as rate limiters and locks, during a failover.
+ * `tests/real_processes/redis/night/libraries_during_failover_test.ts` runs it, and defines the term "trial".
+ */
 
 /** Fails if a library is missing. `.ci/run` installs them. */
 export const PYTHON_IMPORTS = "import django, django_redis, flask_limiter, redis";

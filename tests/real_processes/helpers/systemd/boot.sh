@@ -1,9 +1,10 @@
 #!/bin/bash
-# `boot.sh FOLDER NUMBER` boots a machine from DEBIAN_ROOT, and prints the process id of its systemd. A line on standard
-# input, or its end, cuts the power. The script runs in the namespaces of the switch: see machines.ts.
+# `boot.sh FOLDER NUMBER` boots a container from DEBIAN_ROOT, and prints the process id of its systemd. A line on
+# standard input, or the end of the input, kills the container as a power failure would. The script runs in the
+# namespaces of the virtual switch: see machines.ts.
 #
-# The machine has its own namespaces and cgroup. /proc/sys and /sys are read-only there, it has no disk devices, and it
-# can neither set the clock nor load modules.
+# The container has its own namespaces and cgroup. Its /proc/sys and /sys are read-only, it has no disk devices, and it
+# can neither set the clock nor load kernel modules.
 set -eu
 export folder=$1 number=$2
 export layers=$folder/layers/$number var=$folder/var-$number

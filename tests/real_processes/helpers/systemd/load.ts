@@ -1,7 +1,9 @@
 /**
- * `load.ts FILE SECRET...` is a light load of writes, deletes and increments. It runs until it reads a line or the end
- * of its input. FILE holds the writes and deletes that the cluster has acknowledged, also in earlier runs. At the end,
- * the program reads them all back, and fails if one is lost. It prints the calls that fail.
+ * A light workload of writes, deletes and increments, which runs until it reads a line or the end of its standard
+ * input, and prints the calls that fail. FILE records the acknowledged writes and deletes, including those of earlier
+ * runs. At the end, the program reads them all back, and fails if one was lost.
+ *
+ * Usage: `load.ts FILE SECRET...`
  */
 
 import { Client } from "../../../../net/api/client_mod.ts";

@@ -1,6 +1,6 @@
 /**
- * Machines that boot Debian with a real systemd. They are called `node1.example` and so on, and reach only each other.
- * Even their switch has its own namespaces, so the network and the mounts of this machine do not change.
+ * Provides containers that boot Debian with a real systemd. They are named `node1.example` and so on, and can reach
+ * only each other. Their virtual switch also has its own namespaces, so the host's network and mounts are unaffected.
  */
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";

@@ -1,4 +1,8 @@
-/** Follows "Multi-core machines" of the manual on hosts with two nodes each. The test plays the part of systemd. */
+/**
+ * Follows the manual's section "Multi-core machines" with two nodes on each host (a network namespace). Adding,
+ * restarting, replacing and removing machines must lose no write. The test starts and stops the nodes in place of
+ * systemd.
+ */
 
 import { assert, assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { shellWord } from "../../../../storage/util/shell_word.ts";

@@ -1,4 +1,7 @@
-/** Sets up machines as the manual says, and pastes the commands that denamo advises on the machines that it names. */
+/**
+ * Tests that the commands that `denamo status` and the dashboard recommend work when they are pasted on the machine
+ * that they name. The machines are network namespaces, set up as the manual describes.
+ */
 
 import type { Help } from "../../../../actors/admin_rules/health_report.ts";
 import { assert, assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Tests the shipped configuration of HAProxy, with TLS and a user as in `cli/docs/operate/tls.md`. */
+/**
+ * Tests the shipped HAProxy configuration, with TLS and a user as in `cli/docs/operate/tls.md`. No request through
+ * HAProxy may fail after a node has been killed, or during a rolling restart.
+ */
 
 import { Redis } from "ioredis";
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";

@@ -1,4 +1,7 @@
-/** Runs a cluster on five simulated machines as the manual says, while networks and machines fail. */
+/**
+ * Operates a cluster in five network namespaces as the manual describes. No acknowledged write may be lost when
+ * machines or the network fail, addresses change, or the cluster secret is rotated.
+ */
 
 import { assertEquals, assertMatch, assertRejects } from "../../../../storage/util/testing/assert.ts";
 import { Client } from "../../../../mod.ts";

@@ -1,4 +1,7 @@
-/** Bulk work with ordinary tools: a client that waits for its answers gets no error from a healthy cluster. */
+/**
+ * Writes and reads data in bulk with common clients and tools, on clusters of various sizes and memory limits. A client
+ * that waits for its replies must get no error from a healthy cluster.
+ */
 
 import { Client } from "../../../../mod.ts";
 import { RedisClient } from "../../../../net/redis/testing/redis_client.ts";

@@ -1,4 +1,7 @@
-/** Installs the Debian package on machines with a real systemd, and runs the manual's code blocks there. */
+/**
+ * Installs the Debian package in containers with a real systemd, and operates a cluster there with the manual's
+ * commands. No acknowledged write may be lost. Also checks the packages that a release builds.
+ */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../../storage/util/testing/assert.ts";
 import { shellWord } from "../../../../storage/util/shell_word.ts";

@@ -1,4 +1,7 @@
-/** A project outside the checkout uses denamo as the pages describe it: from a checkout, and from a registry. */
+/**
+ * Tests that a project outside the checkout can use denamo as the documentation describes, both by linking a checkout
+ * and by installing it from a local imitation of the JSR registry.
+ */
 
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";

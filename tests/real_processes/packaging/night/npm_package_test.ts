@@ -1,4 +1,7 @@
-/** Builds the npm package of the client, installs it in an empty folder, and uses it in Node. */
+/**
+ * Builds the client's npm package, and installs it in an empty directory. The client must work in Node.js as ESM and as
+ * CommonJS, bundled or not, and must fail over when a cluster node is killed.
+ */
 
 import { buildPackage } from "../../../../cli/tools/npm.ts";
 import { assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";

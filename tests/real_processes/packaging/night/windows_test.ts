@@ -1,4 +1,7 @@
-/** Tries the first commands of a user with Deno's Windows build. Wine has neither NTFS nor Windows's own sockets. */
+/**
+ * Tests that the commands that a new user runs first work with Deno's Windows build, under Wine. NTFS and the socket
+ * implementation of Windows are not covered, because Wine has neither.
+ */
 
 import { existsSync } from "node:fs";
 import { Client } from "../../../../mod.ts";

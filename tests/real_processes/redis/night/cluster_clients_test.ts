@@ -1,4 +1,7 @@
-/** The Cluster clients of five libraries, without special options, use one cluster of five processes, and then six. */
+/**
+ * Tests the Redis Cluster clients of five libraries, with default options, while one of five nodes is killed and
+ * restarted and a sixth joins. The clients must lose no write, spread their load evenly, and list each key once.
+ */
 
 import { Cluster, Redis } from "ioredis";
 import { createCluster } from "redis";

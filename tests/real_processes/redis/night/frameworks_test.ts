@@ -1,4 +1,7 @@
-/** Libraries that are made for Redis use a cluster of three processes, without special options. */
+/**
+ * Tests cache and session libraries for Redis (Keyv, cache-manager, connect-redis, unstorage and Django's) against
+ * three real nodes, without special options. The JavaScript libraries must also keep their data when a node is killed.
+ */
 
 import { assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { Fleet } from "../../helpers/fleet.ts";

@@ -1,4 +1,7 @@
-/** Jedis asks each sentinel only once, and then waits for `+switch-master`. */
+/**
+ * Tests that Jedis fails over through Sentinel when its master is killed, stops or hangs. Jedis queries each sentinel
+ * only once, so it depends on the nodes publishing `+switch-master`.
+ */
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { buildJedis, callDriver, canBuildJedis } from "../../helpers/redis_clients/drivers.ts";

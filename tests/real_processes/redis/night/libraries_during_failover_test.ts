@@ -1,10 +1,11 @@
 /**
- * Unmodified libraries for Redis use a cluster of three processes from several connections at once, while a node is
- * killed.
+ * Tests unmodified Redis libraries, such as rate limiters and locks, over concurrent connections to three real nodes
+ * while one node is killed.
  *
- * Each library has a trial, such as sixteen requests at once against a limit of five. A program runs its trials before
- * the kill, again and again during it, and afterwards. Before and afterwards every call must succeed, and the result
- * must be exact. During the kill a call may fail, but no limit may be exceeded, and no lock may have two holders.
+ * Each library has a check, called a trial, such as sixteen concurrent requests against a limit of five. The trials run
+ * before the kill, repeatedly during the failover, and afterwards. Before and afterwards, every call must succeed and
+ * the result must be exact. During the failover a call may fail, but no limit may be exceeded, and no lock may have two
+ * holders.
  */
 
 import { Redis } from "ioredis";

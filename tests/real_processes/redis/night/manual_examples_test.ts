@@ -1,6 +1,7 @@
 /**
- * Runs the examples of the manual's page for Redis clients while their master hangs, and while it is killed. Each
- * example becomes a driver (`../../helpers/redis_clients/drivers.ts`) that increments the key which it reads from its input.
+ * Runs the examples of `cli/docs/develop/redis-clients.md` while their master hangs or is killed. Each client must fail
+ * over, and must not resend a command to which a hanging master did not reply. Each example is wrapped in a driver (see
+ * `../../helpers/redis_clients/drivers.ts`) that increments the keys named on its standard input.
  */
 
 import { assert, assertEquals } from "../../../../storage/util/testing/assert.ts";

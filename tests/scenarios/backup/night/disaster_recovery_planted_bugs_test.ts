@@ -1,4 +1,7 @@
-/** Each planted bug breaks one safety property of `denamo recover`, and a story of `tests/scenarios/backup/disaster_recovery_test.ts` must notice. */
+/**
+ * Checks that the scenarios of `tests/scenarios/backup/disaster_recovery_test.ts` can detect bugs. Each test plants a
+ * bug that breaks one safety property of `denamo recover`, and the corresponding scenario must then fail.
+ */
 
 import * as joinModule from "../../../../actors/admin/join.ts";
 import { NO_ROUNDS } from "../../../../actors/dynamo/recovery/gc_rounds.ts";
@@ -15,7 +18,7 @@ import {
   substituteIn,
   testWithSubstitutes,
 } from "../../../../storage/util/testing/substitute.ts";
-import * as stories from "../../helpers/disaster_recovery.ts";
+import * as scenarios from "../../helpers/disaster_recovery.ts";
 
 type Plan = survivorsModule.RecoveryPlan;
 
@@ -30,10 +33,10 @@ function changePlan(change: (plan: Plan, old: Ring) => Partial<Plan>): void {
 
 const MISSING_KEY = /\+ +"\S*key\d+/;
 
-const BUGS: readonly { name: string; plant(): void; story(): Promise<void>; symptom: RegExp }[] = [{
+const BUGS: readonly { name: string; plant(): void; scenario(): Promise<void>; symptom: RegExp }[] = [{
   name: "does not ask whether the lost members answer",
   plant: () => changePlan(() => ({ lost: [] })),
-  story: stories.refuseRecovery,
+  scenario: scenarios.refuseRecovery,
   symptom: /to match: .*still answers/,
 }, {
   name: "does not compare a survivor with its saved report",
@@ -49,37 +52,37 @@ const BUGS: readonly { name: string; plant(): void; story(): Promise<void>; symp
       },
     }));
   },
-  story: stories.refuseBadReports,
+  scenario: scenarios.refuseBadReports,
   symptom: /to match: .*has changed since its report/,
 }, {
   name: "keeps the id of the old cluster",
   plant: () => changePlan(({ ring }, { clusterId }) => ({ ring: { ...ring, clusterId } })),
-  story: stories.returnOldMembers,
+  scenario: scenarios.returnOldMembers,
   symptom: /node2\S+ refused the connection/, // the old member has taken the new ring, and has ended
 }, {
   name: "leaves a survivor that takes the old members for its cluster",
   plant: () => substitute(joinModule, () => ({ isFormerCluster: () => false })),
-  story: stories.returnOldMembers,
+  scenario: scenarios.returnOldMembers,
   symptom: /node1\S+ this node serves no keys/,
 }, {
   name: "lets a copy count before it is merged",
   plant: () => substitute(trustModule, (original) => ({ asSurvivor: () => original.asSurvivor(1) })),
-  story: stories.recoverTwoCopiesOnOneMachine,
+  scenario: scenarios.recoverTwoCopiesOnOneMachine,
   symptom: MISSING_KEY,
 }, {
   name: "forgets the survivors that hold a partition without owning it",
   plant: () => changePlan(({ ring }) => ({ ring: { ...ring, change: null } })),
-  story: stories.recoverTwoCopiesOnOneMachine,
+  scenario: scenarios.recoverTwoCopiesOnOneMachine,
   symptom: MISSING_KEY,
 }, {
   name: "keeps the leftovers of other partitions",
   plant: () => substituteIn("offline/recover.ts", ownershipModule, { mayDrop: () => false }),
-  story: stories.recoverBesideLeftovers,
+  scenario: scenarios.recoverBesideLeftovers,
   symptom: /- +"key\d+/,
 }, {
   name: "begins the GC rounds anew",
   plant: () => changePlan(() => ({ rounds: NO_ROUNDS })),
-  story: stories.recoverRounds,
+  scenario: scenarios.recoverRounds,
   symptom: /the sealed round has gone back/,
 }, {
   name: "does not sync its directories",
@@ -91,13 +94,13 @@ const BUGS: readonly { name: string; plant(): void; story(): Promise<void>; symp
           ...rest,
         ),
     })),
-  story: () => stories.repeatAfterCrashes("memory"),
+  scenario: () => scenarios.repeatAfterCrashes("memory"),
   symptom: /is not a member/, // the kept state is gone, by which a repeated command knows that it is done
 }];
 
-for (const { name, plant, story, symptom } of BUGS) {
+for (const { name, plant, scenario, symptom } of BUGS) {
   testWithSubstitutes(`planted bug: recover ${name}`, async () => {
     plant();
-    assertMatch((await assertRejects(story, Error)).message, symptom);
+    assertMatch((await assertRejects(scenario, Error)).message, symptom);
   });
 }

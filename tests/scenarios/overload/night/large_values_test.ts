@@ -1,4 +1,7 @@
-/** Members that are busy with hundreds of megabytes of large values. */
+/**
+ * Clients send hundreds of megabytes of large values at once. All writes must succeed, and a call that waits for a
+ * memory permit must not load its value before it has the permit.
+ */
 
 import { KeyRead } from "../../../../actors/coordinator/common/key_read.ts";
 import { simulated } from "../../../../net/redis/testing/simulated.ts";

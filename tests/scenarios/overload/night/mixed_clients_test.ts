@@ -1,4 +1,8 @@
-/** A crowd that mixes calls and ports, at a cluster that serves only about 200 sets per second. */
+/**
+ * Many workers overload a cluster that serves only about 200 sets per second, with a mix of calls on the native, HTTP
+ * and Redis ports. The cluster must keep serving, fewer than 1% as many calls may end with an unknown outcome as
+ * succeed, and an idle client must keep its lock.
+ */
 
 import type { Client } from "../../../../net/client/client.ts";
 import { simulatedHttp } from "../../../../net/http/testing/simulated.ts";

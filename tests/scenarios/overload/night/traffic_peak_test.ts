@@ -1,4 +1,7 @@
-/** The stories of admission that cost too much for every commit. */
+/**
+ * Scenarios for admission control that are too expensive to run on every commit. A traffic peak must not stall the
+ * cluster, a short burst must be queued rather than refused, and no call may be refused at half the cluster's capacity.
+ */
 
 import { assert, assertEquals, assertRejects } from "../../../../storage/util/testing/assert.ts";
 import { removeSubstitutes } from "../../../../storage/util/testing/substitute.ts";

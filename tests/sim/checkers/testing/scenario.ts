@@ -1,6 +1,6 @@
 /**
- * Writes evidence by hand. A test tells a short story of calls and answers. The final state is that of a healthy
- * cluster, and a test can change it.
+ * Lets a test of the checkers build their input by hand, as a short scenario of calls and responses. The final state is
+ * generated to look like that of a healthy cluster, and the test can then modify it.
  */
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
@@ -9,7 +9,7 @@ import type { CallOutcome, ClientOperation, ListedEntry } from "../history.ts";
 import { TAG } from "../../plans/key_types.ts";
 import type { Ending, Evidence, NodeView, ReplicaState } from "../evidence.ts";
 
-/** Properties of a call. All others have usual values. */
+/** The properties that a test can specify for a call. Omitted properties get defaults. */
 export interface Told extends
   Partial<
     Pick<
@@ -30,24 +30,24 @@ export interface Told extends
       | "cursor"
     >
   > {
-  /** Default: `k`. */
+  /** The key of the call. Default: `k`. */
   readonly key?: string;
   /** The read whose context the write uses. Default: none. */
   readonly after?: ClientOperation;
   /**
-   * How many replicas the coordinator asked before the write, to replace what they know. Default 0: the write
-   * replaces only what `after` has seen.
+   * For an overwrite such as `set`: how many replicas the coordinator read first, to replace whatever they hold. With
+   * the default of 0, the write replaces only what the read `after` saw.
    */
   readonly asked?: number;
   /** R or W. Default: 2. */
   readonly quorum?: number;
-  /** Default: `ok`. */
+  /** How the call ended. Default: `ok`. */
   readonly outcome?: CallOutcome;
   /** The start and the end of the call. Default: after all earlier calls. */
   readonly atMs?: readonly [startMs: number, endMs: number];
 }
 
-/** Properties of the cluster. See {@link Evidence} for the defaults of the others. */
+/** The cluster settings and faults that a scenario assumes. {@link Evidence} describes the inherited fields. */
 export interface Cast extends Partial<Omit<Evidence, "starts" | "faultyNodes" | "operations" | "ending">> {
   /** The number of members. Default: N, which is 3 by default. */
   readonly members?: number;
@@ -55,15 +55,14 @@ export interface Cast extends Partial<Omit<Evidence, "starts" | "faultyNodes" | 
 
 const TIMEOUT_MS = 1_000;
 
-/** A list of calls and answers, from which evidence is made. */
-export class Story {
-  /** All calls so far, in the order in which they were told. */
+/** A hand-written list of calls and responses, which `evidence()` turns into input for the checkers. */
+export class CheckerScenario {
+  /** All calls so far, in the order in which the test added them. */
   readonly operations: ClientOperation[] = [];
   readonly #members: number;
   readonly #terms: Omit<Evidence, "operations" | "ending">;
   #nowMs = 0;
 
-  /** @param cast the properties of the cluster */
   constructor({ n = 3, members = n, maxMembers = members, losses = false, ...terms }: Cast = {}) {
     this.#members = members;
     this.#terms = { ...terms, n, maxMembers, losses, starts: members };
@@ -79,27 +78,27 @@ export class Story {
     return this.#tell("del", told);
   }
 
-  /** Add a read that shows these values. */
+  /** Add a read that returned these values. */
   get(values: readonly string[], told: Told = {}): ClientOperation {
     return this.#tell("get", { ...told, values });
   }
 
-  /** Add a listing that shows these entries. By default it lists the whole tag. */
+  /** Add a `list` call that returned these entries. By default, its range is all keys with the prefix `TAG`. */
   list(entries: readonly ListedEntry[], told: Told = {}): ClientOperation {
     return this.#tell("list", { key: TAG, query: { prefix: TAG }, sloppy: false, ...told, entries });
   }
 
-  /** Add a change of the time at which a string expires. */
+  /** Add a call that changes the time to live of a Redis string. */
   expire(told: Told): ClientOperation {
     return this.#tell("expire", told);
   }
 
-  /** Add a read of all replicas after everything has healed. */
+  /** Add a final read, which contacts all replicas after all faults have healed. */
   final(values: readonly string[], told: Told = {}): ClientOperation {
     return this.#tell("get", { quorum: this.#terms.n, ...told, values, isFinal: true });
   }
 
-  /** The evidence. In the final state, replicas hold the values that the last final read of each key showed. */
+  /** Builds the checkers' input. In its final state, replicas hold what the last final read of each key returned. */
   evidence(): Evidence {
     const last = new Map<string, readonly string[]>();
     for (const { isFinal, key, values } of this.operations) if (isFinal) last.set(key, values);
@@ -151,19 +150,24 @@ export class Story {
 }
 
 /**
- * Assert what the checkers find in a story: the name of each finding once, in the order of the checkers. An empty
- * list means that they find nothing.
+ * Builds a scenario with `tell`, runs all checkers on it, and asserts that they report exactly the violations named in
+ * `wrong`. List each name once, in the order in which the checkers run. An empty list expects no violation.
  */
-export function verdict(wrong: readonly string[], tell: (story: Story) => void, cast: Cast = {}): void {
-  const story = new Story(cast);
-  tell(story);
-  assertEquals([...new Set(check(story.evidence()).map(({ checker }) => checker))], [...wrong]);
+export function verdict(
+  wrong: readonly string[],
+  tell: (scenario: CheckerScenario) => void,
+  cast: Cast = {},
+): void {
+  const scenario = new CheckerScenario(cast);
+  tell(scenario);
+  assertEquals([...new Set(check(scenario.evidence()).map(({ checker }) => checker))], [...wrong]);
 }
 
 const PARTITIONS = 4;
 
 /**
- * The final state of a healthy cluster: all members agree, and all replicas hold these values. Null is a tombstone.
+ * Builds the final state of a healthy cluster: all members agree, and each key's replicas hold the values in `held`,
+ * where null stands for a tombstone.
  */
 export function correctEnding(
   n: number,
@@ -175,7 +179,7 @@ export function correctEnding(
   const nodes = ids.map((id) => viewOf(id, ids, owned, { isSmall: members < n, keys: held.size }));
   const replicas = [...held].flatMap(([key, values]) =>
     ids.slice(0, owned).map((node): ReplicaState => {
-      // A key that holds nothing but tombstones has been collected.
+      // A healthy cluster has garbage collected every key that consists only of tombstones.
       const isGone = values.every((value) => value === null);
       const siblings = (isGone ? [] : values).map((value, index) => ({
         dot: `ff:${index + 1}`,

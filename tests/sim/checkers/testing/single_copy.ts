@@ -1,25 +1,24 @@
 /**
- * A model of a store that is obviously correct. It has one copy of everything, and each call takes effect at one
- * moment between its start and its end. Each write creates a version, and a context is the set of versions that a
- * reader has seen.
+ * A model of a store that is obviously correct, used to test that the checkers raise no false alarms. It keeps a single
+ * copy of each key, and each call takes effect at one instant between its start and its end. Each write creates a
+ * version, and a context is the set of versions that a reader has seen.
  *
- * The model also does everything that clients cannot tell from the behaviour of a cluster. A call may fail, or its
- * outcome may be unknown. A write of unknown outcome happens, happens later, or does not happen. A retried write
- * may be created again after its first version was replaced. A `loose` store answers with quorums of one, and may
- * show old values. A `lossy` store may forget writes that only one replica acknowledged.
+ * The model also imitates the anomalies that clients of a correct cluster may observe. A call may fail, or its outcome
+ * may be unknown. A write with an unknown outcome may take effect during the call, later, or never. A retried write may
+ * create a second version after its first one was replaced. A `loose` store uses quorums of one, and may return stale
+ * values. A `lossy` store may lose writes that only one replica acknowledged.
  */
 
 import type { ClientOperation } from "../history.ts";
 import type { Evidence } from "../evidence.ts";
 import { correctEnding } from "./scenario.ts";
 
-/** One call of a script. */
+/** One call for the model store to execute, with its timing and its outcome. */
 export interface ScriptedCall {
-  /** The number of the client. */
+  /** Identifies the client that makes the call. */
   readonly client: number;
-  /** The kind of call. */
   readonly kind: "get" | "put" | "del";
-  /** The number of the key. */
+  /** Selects the key: 0 stands for `key0`, and so on. */
   readonly key: number;
   /** Whether a write uses the context of its client's last read of the key. */
   readonly informed: boolean;
@@ -29,17 +28,17 @@ export interface ScriptedCall {
   readonly lastsMs: number;
   /** When the call takes effect, as a fraction of its duration. */
   readonly effect: number;
-  /** The outcome. For a read it only matters whether the read is answered. */
+  /** What becomes of the call. For a read, this only decides whether it succeeds. */
   readonly fate: "ok" | "is tried twice" | "failed" | "happens" | "does not happen" | "happens later";
-  /** R or W. */
+  /** The call's quorum: R for a read, or W for a write. */
   readonly quorum: number;
-  /** How old the state is that a loose store shows. */
+  /** For a read from a `loose` store: how far out of date the returned state is. */
   readonly staleMs: number;
 }
 
-/** The guarantees that a store does not give. */
+/** The ways in which the model store weakens its guarantees. */
 export interface Temper {
-  /** Whether reads may show old values, because quorums are one. */
+  /** Whether all calls use a quorum of one (R = W = 1), so that reads may return stale values. */
   readonly loose: boolean;
   /** Whether writes that only one replica acknowledged may be lost. */
   readonly lossy: boolean;
@@ -48,11 +47,11 @@ export interface Temper {
 /** The state of one key. */
 export interface SingleCopyState {
   /**
-   * The current siblings by version number, with null for a delete. A version has the number of its write. The
-   * second version that a retry creates has an additional half.
+   * The current siblings by version number, with null for a tombstone. A version's number is the id of its write. If a
+   * retry creates a second version, its number is that id plus 0.5.
    */
   readonly live: ReadonlyMap<number, string | null>;
-  /** The numbers of all versions that there ever were. */
+  /** The numbers of all versions ever created for the key, including those that were replaced. */
   readonly seen: ReadonlySet<number>;
 }
 
@@ -70,7 +69,7 @@ export const applyWrite: Apply = ({ live, seen }, version, value, context) => ({
   seen: new Set([...seen, version]),
 });
 
-/** An operation that is not complete yet. */
+/** A mutable operation, whose fields are filled in while the script runs. */
 type Draft = { -readonly [Name in keyof ClientOperation]: ClientOperation[Name] };
 
 interface Scheduled {
@@ -79,7 +78,7 @@ interface Scheduled {
   readonly cause: Draft | null;
   /** The times at which the call takes effect, in order. */
   readonly effectsMs: readonly number[];
-  /** How old the state is that the read shows. */
+  /** For a read: how far out of date the returned state is. */
   readonly staleMs: number;
 }
 
@@ -91,7 +90,7 @@ const FINAL_READS = 2;
 const EMPTY: SingleCopyState = { live: new Map(), seen: new Set() };
 const NOTHING: ReadonlySet<number> = new Set();
 
-/** Play a script, and read every key in the end. */
+/** Runs a script on the model store, followed by final reads of every key, and returns the input for the checkers. */
 export function play(script: readonly ScriptedCall[], temper: Temper, apply: Apply = applyWrite): Evidence {
   const scheduled = schedule(script, temper);
   const states = new Map<string, (readonly [fromMs: number, copy: SingleCopyState])[]>();
@@ -119,7 +118,7 @@ export function play(script: readonly ScriptedCall[], temper: Temper, apply: App
   return { n: N, losses: temper.lossy, starts: N, operations, ending: correctEnding(N, N, held) };
 }
 
-/** Determine the times and outcomes of all calls. Only the values that reads show are still missing. */
+/** Determines the times and outcomes of all calls. `play` later fills in the values that the reads return. */
 function schedule(script: readonly ScriptedCall[], temper: Temper): Scheduled[] {
   const scheduled: Scheduled[] = [];
   const freeMs = new Map<number, number>();

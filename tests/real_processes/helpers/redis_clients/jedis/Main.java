@@ -1,4 +1,4 @@
-// Drives Jedis, without special options. ../drivers.ts describes the input and the output.
+// Lets tests call Jedis with its default options. ../drivers.ts describes the input and the output.
 
 import com.google.gson.Gson;
 import java.util.*;

@@ -1,4 +1,4 @@
-<!-- Names the version of Jedis for Main.java. Maven only fetches it, and builds nothing. -->
+<!-- Pins the version of Jedis for Main.java. Maven only downloads the dependencies, and builds nothing. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>denamo</groupId>
