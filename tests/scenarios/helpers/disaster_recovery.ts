@@ -1,7 +1,7 @@
 /**
  * Scenarios for `denamo recover`, which rebuilds a cluster from its surviving members.
- * `tests/scenarios/backup/disaster_recovery_test.ts` runs them, and
- * `tests/scenarios/backup/night/disaster_recovery_planted_bugs_test.ts` runs them with planted bugs.
+ * `tests/scenarios/backup_and_recovery/disaster_recovery_test.ts` runs them, and
+ * `tests/scenarios/backup_and_recovery/night/disaster_recovery_planted_bugs_test.ts` runs them with planted bugs.
  */
 
 import { partitionOf } from "../../../actors/dynamo/ring/ring.ts";

@@ -1,5 +1,5 @@
 /**
- * Checks that the scenarios of `tests/scenarios/backup/disaster_recovery_test.ts` can detect bugs. Each test plants a
+ * Checks that the scenarios of `tests/scenarios/backup_and_recovery/disaster_recovery_test.ts` can detect bugs. Each test plants a
  * bug that breaks one safety property of `denamo recover`, and the corresponding scenario must then fail.
  */
 

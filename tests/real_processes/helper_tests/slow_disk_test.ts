@@ -1,11 +1,11 @@
 /**
- * Tests the helper `slow_disk.ts`: it must delay and count the synchronous and asynchronous reads of storage files, and
+ * Tests the helper `tests/real_processes/helpers/slow_disk.ts`: it must delay and count the synchronous and asynchronous reads of storage files, and
  * leave other files alone.
  */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
-import { Running, Scratch } from "./harness.ts";
-import { buildSlowDisk, canSlowDisk } from "./slow_disk.ts";
+import { Running, Scratch } from "../helpers/harness.ts";
+import { buildSlowDisk, canSlowDisk } from "../helpers/slow_disk.ts";
 
 const READER = `
   import fs from "node:fs";
