@@ -58,7 +58,8 @@ export function closeDebuggerAtSignal(): void {
 /**
  * Keep `require` from searching the directories above `root`. The files of a compiled program appear to be in the
  * temporary directory, so a missing optional package would be loaded from `/tmp/node_modules`, which any user can
- * create. There is no public API for this; `tests/real_processes/helpers/smoke.ts` checks that it works in each compiled file.
+ * create. There is no public API for this; `tests/real_processes/helpers/smoke.ts` checks that it works in each
+ * compiled file.
  */
 export async function confinePackages(root: URL): Promise<void> {
   const { Module } = await import("node:module");

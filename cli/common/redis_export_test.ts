@@ -1,4 +1,7 @@
-/** Tests of `denamo export --format redis`. `tests/real_processes/backup_and_recovery/export_to_redis_test.ts` loads its output into a real Redis. */
+/**
+ * Tests of `denamo export --format redis`. `tests/real_processes/backup_and_recovery/export_to_redis_test.ts` loads its
+ * output into a real Redis.
+ */
 
 import type { Client } from "../../net/client/client.ts";
 import { GetResult } from "../../net/client/results.ts";

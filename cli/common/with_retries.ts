@@ -3,7 +3,8 @@
  *
  * The client's own retries (`failFast: false`) are not enough for an import. The client does not retry a `set` or a
  * `compareAndSet` that an outage has left in doubt, because the retry could overwrite the writes of other clients. An
- * import, however, is meant to overwrite them. `tests/scenarios/backup_and_recovery/import_export_during_outage_test.ts` shows the difference.
+ * import, however, is meant to overwrite them.
+ * `tests/scenarios/backup_and_recovery/import_export_during_outage_test.ts` shows the difference.
  */
 
 import { isTemporary } from "../../net/client/errors.ts";

@@ -1,6 +1,7 @@
 /**
- * Fails when Deno changes one of the undocumented parts that denamo uses. `tests/real_processes/security/tls_attacks_test.ts` attacks
- * whole nodes, and `tests/real_processes/command_line/pipes_test.ts` tests the effect of `setBlocking`.
+ * Fails when Deno changes one of the undocumented parts that denamo uses.
+ * `tests/real_processes/security/tls_attacks_test.ts` attacks whole nodes, and
+ * `tests/real_processes/command_line/pipes_test.ts` tests the effect of `setBlocking`.
  *
  * @module
  */

@@ -230,8 +230,8 @@ async function fullDisk(subject: EngineSubject, newWorld: (seed: number) => Faul
 }
 
 /**
- * If no file descriptor is left, calls that have to open a file fail or wait. `HistoryRunner` checks that the store works again
- * later, in the same process.
+ * If no file descriptor is left, calls that have to open a file fail or wait. `HistoryRunner` checks that the store
+ * works again later, in the same process.
  */
 async function noDescriptor(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { minLength: 20, maxLength: 60, size: "max" });

@@ -1,5 +1,6 @@
 /**
- * A history: a list of operations on a store and on its machine. A simple model (`store_model.ts`) runs beside the store.
+ * A history: a list of operations on a store and on its machine. A simple model (`store_model.ts`) runs beside the
+ * store.
  *
  * A history is nothing but a list, so that a failing history can be cut down to the few steps that matter. Four rules
  * hold, whatever happens in it. The store shows what its model shows. After every restart, acknowledged records

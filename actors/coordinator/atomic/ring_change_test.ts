@@ -1,4 +1,7 @@
-/** The leadership transfer after a new ring. `tests/scenarios/membership/grow_and_shrink_test.ts` shows it in whole clusters. */
+/**
+ * The leadership transfer after a new ring. `tests/scenarios/membership/grow_and_shrink_test.ts` shows it in whole
+ * clusters.
+ */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import type { LeaderFailure } from "../../dynamo/atomic/leader.ts";

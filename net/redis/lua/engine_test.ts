@@ -1,4 +1,7 @@
-/** The sandbox and the limits. `tests/real_processes/redis/lua_scripts_test.ts` compares the replies of scripts with Redis. */
+/**
+ * The sandbox and the limits. `tests/real_processes/redis/lua_scripts_test.ts` compares the replies of scripts with
+ * Redis.
+ */
 
 import { assert, assertEquals, assertMatch, assertThrows } from "../../../storage/util/testing/assert.ts";
 import {

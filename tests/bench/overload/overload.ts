@@ -1,4 +1,6 @@
-/** `deno task bench overload` offers multiples of the capacity at a fixed rate. `tests/bench/README.md` has the method. */
+/**
+ * `deno task bench overload` offers multiples of the capacity at a fixed rate. `tests/bench/README.md` has the method.
+ */
 
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { booleanFlag, optional, type Values, withDefault } from "../../../cli/common/flags.ts";

@@ -1,6 +1,6 @@
 /**
- * Tests the helper `tests/real_processes/helpers/slow_disk.ts`: it must delay and count the synchronous and asynchronous reads of storage files, and
- * leave other files alone.
+ * Tests the helper `tests/real_processes/helpers/slow_disk.ts`: it must delay and count the synchronous and
+ * asynchronous reads of storage files, and leave other files alone.
  */
 
 import { assertEquals } from "../../../storage/util/testing/assert.ts";

@@ -1,4 +1,6 @@
-/** Tests the helper `../../helpers/ports.ts`: processes that allocate ports concurrently must never get the same port. */
+/**
+ * Tests the helper `../../helpers/ports.ts`: processes that allocate ports concurrently must never get the same port.
+ */
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { Scratch } from "../../helpers/harness.ts";

@@ -1,6 +1,6 @@
 /**
- * Checks that the scenarios of `tests/scenarios/backup_and_recovery/disaster_recovery_test.ts` can detect bugs. Each test plants a
- * bug that breaks one safety property of `denamo recover`, and the corresponding scenario must then fail.
+ * Checks that the scenarios of `tests/scenarios/backup_and_recovery/disaster_recovery_test.ts` can detect bugs. Each
+ * test plants a bug that breaks one safety property of `denamo recover`, and the corresponding scenario must then fail.
  */
 
 import * as joinModule from "../../../../actors/admin/join.ts";
