@@ -26,7 +26,10 @@ export interface RetryCall {
   /** The simulated times at which the call began and ended, without any clock error. */
   readonly beganMs: number;
   endedMs: number;
-  /** `sloppy` means success without a strict read quorum, so older values of `put` may remain as siblings. */
+  /**
+   * A call first reads the values that it will replace. `sloppy` means that it succeeded although that read reached no
+   * quorum, so values that the read has missed may remain as siblings.
+   */
   outcome: "ok" | "sloppy" | "unknown";
   /**
    * For an update, the calls whose values its get returned. A tombstone does not show which call wrote it, so if the

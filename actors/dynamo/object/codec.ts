@@ -202,7 +202,7 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   if (flags & REWRITE) sibling.rewriteOf = reader.dot();
   if (!(flags & BALLOT) && flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) {
     throw new ObjectFormatError(
-      "a stored value has flags that only an atomic change can set, but lacks the ballot of such a change",
+      "a stored value has flags that only an atomic change can set, but no ballot",
     );
   }
   sibling.value = reader.view(valueBytes);

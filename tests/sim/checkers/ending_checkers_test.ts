@@ -137,8 +137,9 @@ Deno.test("the checkers report a node that does not recover, or that raises an a
   for (const state of ["joining", "poisoned: a sync failed", "incomplete", "under-replicated"]) {
     assertEquals(spoiled((e) => node(e).status.state = state), ["a node does not serve after healing"]);
   }
+  // With fewer than N members, a node must report the state "under-replicated", so "serving" is a violation.
   const boasts = spoiled((e) => node(e).status.state = "serving", { members: 2 });
-  assertEquals(boasts, ["a node does not serve after healing"]); // 2 members < N: must be under-replicated
+  assertEquals(boasts, ["a node does not serve after healing"]);
   assertEquals(spoiled((e) => node(e).status.store.damage = 3), []); // the damage was found and repaired
   assertEquals(spoiled((e) => node(e).status.store.alarms = 1), ["an alarm without a cause"]);
   assertEquals(spoiled((e) => node(e).status.store.alarms = 1, { losses: true }), []);

@@ -12,7 +12,10 @@ export function needsPast({ faults }: Plan): boolean {
   return faults.some(({ kind }) => FAULTS[kind].loses || FAULTS[kind].isMembership);
 }
 
-/** Sets `hasPast` on most of the plans for which old data matters. */
+/**
+ * Makes most plans with disk damage, restores or membership changes begin with a cluster that already holds compacted
+ * and deleted keys, instead of an empty one.
+ */
 export function withPast(plan: Plan, random: SimulatedRandom): Plan {
   return needsPast(plan) && random.chance(PAST_SHARE) ? { ...plan, hasPast: true } : plan;
 }
