@@ -58,8 +58,8 @@ const FAULTS: Record<string, PassingFault> = {
   "failing reads": ofDisk(() => ({ readErrorRate: 1 })),
   "short writes": ofDisk(() => ({ shortWriteRate: 1 })),
   "slow syncs": ofDisk(() => ({ syncMinMs: 1_000, syncMaxMs: 3_000 })),
-  "a kill": ofProcess(({ cluster }, index) => cluster.kill(index)),
-  "a power cut": ofProcess(({ cluster }, index) => cluster.kill(index, { power: true })),
+  "a kill": ofProcess(({ cluster }, index) => void cluster.kill(index)),
+  "a power cut": ofProcess(({ cluster }, index) => void cluster.kill(index, { power: true })),
   "a planned stop": ofProcess(({ cluster }, index) => cluster.stop(index)),
   "a pause": ({ world }, index) => {
     world.pauseNode(nodeName(index));

@@ -115,8 +115,8 @@ export async function countRepairs(stage: FilledStage): Promise<number> {
 
 export const OUTAGES = {
   "a graceful stop": ({ cluster }: Stage) => cluster.stop(AWAY),
-  "a crash": ({ cluster }: Stage) => cluster.kill(AWAY),
-  "a network partition": ({ cluster }: Stage) => cluster.cutOff(AWAY),
+  "a crash": ({ cluster }: Stage) => void cluster.kill(AWAY),
+  "a network partition": ({ cluster }: Stage) => void cluster.cutOff(AWAY),
 };
 
 export async function endOutage({ cluster, all }: FilledStage): Promise<void> {

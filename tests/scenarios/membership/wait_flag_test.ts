@@ -46,7 +46,7 @@ Deno.test("leave --wait outlasts a node that stalls, and says Ok when it has lef
   }));
 
 const MISHAPS: Record<string, (stage: Stage) => unknown> = {
-  "is killed": ({ cluster }) => cluster.kill(3),
+  "is killed": ({ cluster }) => void cluster.kill(3),
   "is stopped": ({ cluster }) => cluster.stop(3),
   "returns empty": ({ cluster, world }) => {
     cluster.kill(3);

@@ -68,7 +68,7 @@ function down(count: number, nodes: number): FailureMode {
 }
 
 function cutOff(zone: string): FailureMode {
-  return { layout: { nodes: 6, zones: ["a", "b", "c"] }, strike: ({ cluster }) => cluster.cutOff(zone) };
+  return { layout: { nodes: 6, zones: ["a", "b", "c"] }, strike: ({ cluster }) => void cluster.cutOff(zone) };
 }
 
 async function cutPower(stage: Stage, client: Client): Promise<void> {

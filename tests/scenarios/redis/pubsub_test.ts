@@ -380,7 +380,7 @@ Deno.test("a node that hangs, is cut off or dies holds publishers up once, and g
     const absences: [leave: () => void, comeBack: () => unknown][] = [
       [() => simulation.pauseNode("node3"), () => simulation.resumeNode("node3")],
       [() => simulation.network.partition(["node3"], ["node1", "node2"]), () => simulation.network.heal()],
-      [() => cluster.kill(2), () => cluster.start(2)],
+      [() => void cluster.kill(2), () => cluster.start(2)],
     ];
     for (const [leave, comeBack] of absences) {
       await (await connect(2)).ask("SUBSCRIBE other");

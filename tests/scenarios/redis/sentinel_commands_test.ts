@@ -80,7 +80,7 @@ async function heardBy(client: RedisClient): Promise<string[]> {
 }
 
 const FAULTS: Record<string, (cluster: Cluster, index: number) => unknown> = {
-  "is killed": (cluster, index) => cluster.kill(index),
+  "is killed": (cluster, index) => void cluster.kill(index),
   "stops": (cluster, index) => cluster.stop(index),
   "hangs": ({ simulation }, index) => simulation!.pauseNode(`node${index + 1}`),
   "is cut off": ({ simulation }, index) =>
