@@ -69,7 +69,7 @@ Deno.test("a run fails if the task only ends, sleeps or reads the time after its
   for (const use of [() => cluster.now(), () => cluster.sleep(1)]) {
     const task = () => Promise.all([wait().then<unknown>(use), cluster.sleep(3_600_000)]);
     const error = await assertRejects(() => cluster.run(task), Error, OUTSIDE);
-    assertMatch((error.cause as Error).stack!, /outside_test\.ts/);
+    assertMatch((error.cause as Error).stack!, /real_io_in_simulation_test\.ts/);
   }
 });
 
