@@ -7,6 +7,7 @@ import { replacementScope, replaceMethod } from "../../net/test_cluster/instrume
 import { opening } from "../../net/test_cluster/instruments/engines.ts";
 import { type Change, EngineError } from "../../storage/engine/engine.ts";
 import type { CapturedPacket } from "../../storage/env/simulated/links.ts";
+import type { LogLine } from "../../storage/env/simulated/simulation.ts";
 import { openEngine } from "../../storage/open.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -17,6 +18,7 @@ import { explainRun } from "./checkers/explain.ts";
 import { withOneDown } from "./checkers/one_down.ts";
 import { Resent } from "./checkers/resent.ts";
 import { type Plan, planOf } from "./plans/plan.ts";
+import { completePlan, fault, traffic } from "./planted/script.ts";
 import { simulate } from "./simulate.ts";
 
 Deno.test("the checkers tolerate that a late retry creates a second version of a write that was already acknowledged (seed 7000222)", async () => {
@@ -100,3 +102,22 @@ Deno.test("the availability check ignores a write that fails only because its ke
     const plan = { ...planOf(1, { nodes: 3, faults: [] }), quorum: { n: 3, r: 2, w: 2 }, keys: 1 };
     assertEquals(await withOneDown(plan, cluster, [0, 1, 2]), []);
   }));
+
+for (const hasJoin of [false, true]) {
+  const then = hasJoin ? ", and a later member is staged (seed 757531514)" : "";
+  Deno.test(`a history ends with the advised rebalance if a cancelled leave has left too few copies${then}`, async () => {
+    let rebalances = 0;
+    const onLog = ({ message }: LogLine) => {
+      if (message === "administration: rebalance") rebalances++;
+    };
+    // One of three members leaves. The partitions that have moved before the cancellation keep only two owners.
+    for (const afterMs of [500, 1_000, 1_250, 1_500, 1_750, 2_000]) {
+      const faults = [fault("leave", 2, 1_000, 1), fault("cancel-change", 0, 1_000 + afterMs, 1)];
+      if (hasJoin) faults.push(fault("join", 3, 5_000, 3_000));
+      const plan = completePlan({ nodes: hasJoin ? 4 : 3, members: 3, clients: traffic(2_000), faults }, 1);
+      const report = await simulate(plan, { onLog });
+      assertEquals(report.violations.length, 0, explainRun(report));
+    }
+    assert(rebalances > 0, "some cancellation must come in the middle of the leave");
+  });
+}

@@ -55,7 +55,7 @@ export async function endingOf(
   judgesTrees = true,
 ): Promise<Ending> {
   const clients = await letEverybodyIn(plan, cluster, history);
-  if (plan.hosts) await fillStagedIfNeeded(cluster, clients[0]!);
+  await rebalanceIfNeeded(plan, cluster, clients[0]!);
   await untilHintsAreBack(cluster, clients);
   const { quorum: { n } } = await clients[0]!.admin("clusterState", {});
   const trees = judgesTrees && await treesOf(clients, (ms) => cluster.sleep(ms));
@@ -165,13 +165,20 @@ async function letEverybodyIn(plan: Plan, cluster: Cluster, history: History): P
 }
 
 /**
- * A cancelled rebalance leaves new members staged, without any partitions. If a removal has also left fewer than N
- * members that own data, this starts another rebalance, as `status` advises an operator to, and waits for it to end.
+ * A cancelled rebalance leaves new members staged, without any partitions, and a cancelled leave may leave partitions
+ * with too few owners. If keys then have fewer than N copies, this starts a rebalance, as `status` advises an operator
+ * to, and waits for it to end. Without a cancellation, too few owners are a bug, which must reach the checkers.
  */
-async function fillStagedIfNeeded(cluster: Cluster, client: Client): Promise<void> {
+async function rebalanceIfNeeded(plan: Plan, cluster: Cluster, client: Client): Promise<void> {
+  const hasCancel = plan.faults.some(({ kind }) => kind === "cancel-change");
+  if (!plan.hosts && !hasCancel) return;
+  let isNeeded = false;
   for (let waitedMs = 0; waitedMs < FILL_MS; waitedMs += POLL_MS) {
-    const { members } = await client.admin("ring", {});
-    if (!members.some(({ isStaged }) => isStaged)) return;
+    const { members, owners } = await client.admin("ring", {});
+    const lacksOwners = owners.some(({ length }) => length < Math.min(plan.quorum.n, members.length));
+    const hasStaged = members.some(({ isStaged }) => isStaged);
+    isNeeded ||= hasStaged || (hasCancel && lacksOwners);
+    if (!isNeeded) return;
     const { moves, underReplicated } = await client.admin("status", {});
     if (moves === null && !underReplicated) return;
     if (moves === null) await client.admin("rebalance", { confirmed: true }, { timeoutMs: FILL_MS });
