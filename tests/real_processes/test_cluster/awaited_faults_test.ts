@@ -106,11 +106,18 @@ for (const [mode, options] of [["with a seed", { seed: 1 }], ["on the real clock
     async () => {
       let ended = 0;
       await play(options, async (cluster) => {
-        const hideFaults = () => Object.defineProperty(cluster.node(1), "trustedPeers", { value: ids });
+        // Node 1 keeps trusting all its peers, however often the cluster asks it.
         const ids = cluster.nodes.map(({ id }) => id);
-        hideFaults();
+        const askedOften = Promise.withResolvers<void>();
+        let questions = 0;
+        const get = () => {
+          questions++;
+          if (questions === 5) askedOften.resolve();
+          return ids;
+        };
+        Object.defineProperty(cluster.node(1), "trustedPeers", { get });
         void cluster.kill(0).then(() => ended++);
-        await cluster.sleep(100);
+        await askedOften.promise;
         assertEquals(ended, 0);
         const healed = cluster.heal();
         await Promise.resolve();
