@@ -73,6 +73,8 @@ export interface HealthInputs {
   readonly failingStores?: { readonly store?: string | undefined; readonly hints?: string | undefined };
   /** The other background jobs that keep failing, each with its cause. */
   readonly failingJobs?: readonly string[] | undefined;
+  /** The file that marks lost records without another replica, until the operator removes it. */
+  readonly lossMarker?: string | null | undefined;
   readonly space: DiskSpace | null;
   /** The size of the replica store on the disk. */
   readonly storeBytes: number;

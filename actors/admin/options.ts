@@ -24,6 +24,8 @@ import type { NodeContext } from "../messages/directory.ts";
 export interface OperatorOptions {
   readonly requests: () => RequestCounts;
   readonly sampleCalls: () => Promise<MemberTop>;
+  /** The file that marks lost records without another replica; null if there is none (`actors/node/lost_data.ts`). */
+  readonly lossMarker?: () => string | null;
   /** The background jobs that keep failing, each with its cause. */
   readonly failingJobs?: () => readonly string[];
   readonly isShedding: () => boolean;

@@ -27,6 +27,7 @@ export type ProblemCode =
   | "poisoned"
   | "store-failing"
   | "job-failing"
+  | "data-lost"
   | "damaged"
   | "incomplete"
   | "catching-up"

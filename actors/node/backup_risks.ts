@@ -39,6 +39,8 @@ export const HINT_POLL_MS = 1_000;
 
 export const INCOMPLETE_RISK = "the node was still fetching lost data, so its backup may lack writes";
 export const DAMAGE_RISK = "the node had damaged files, so its backup may lack writes";
+export const LOSS_RISK = "the node has lost data that had no other replica, so keep your older backups; " +
+  "denamo status says how to restore one, or to accept the loss";
 export const MOVING_RISK = "a membership change was in progress, so moved partitions may lack writes";
 
 /** Returns the risks caused by events that happened between the backups of different members of one cluster. */

@@ -75,7 +75,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     }
     const detail =
       `${directory} is damaged and has lost the node's ${lost}; nothing was changed. If this happens ` +
-      "again, restore it from a backup, or let an empty node take its place with denamo replace";
+      "again, restore it from a backup. In a larger cluster, an empty node can take its place with denamo replace";
     throw new EngineError("corrupt", detail);
   };
   const journal = await openJournal(

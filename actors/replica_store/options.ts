@@ -24,6 +24,8 @@ export interface ReplicaStoreOptions {
   open(owner: EngineOwner): Promise<Engine>;
   /** Tracks whether the data directory may lack writes or hold deleted data. The store reports losses and repairs. */
   readonly trust: TrustRef;
+  /** Durably records that the store is about to discard records that have no other replica. Rejects if it cannot. */
+  reportLoss(): Promise<void>;
   /** This node's progress in tombstone collection. The store needs it to refuse objects that could undo a delete. */
   readonly gcRounds: GcRoundsView;
   /** Returns the newest ring, and whether client writes must wait until the members have agreed on the next ring. */

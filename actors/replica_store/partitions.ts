@@ -20,7 +20,7 @@ import {
 } from "../dynamo/recovery/replica_states.ts";
 import { EngineError, NOTHING_TO_FLUSH, type SalvageLoss } from "../../storage/engine/engine.ts";
 import { dataPartition, isLocal } from "../../storage/engine/local.ts";
-import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
+import { isGone, isOnlyOwner, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
@@ -39,15 +39,12 @@ import type {
 } from "../messages/store_protocol.ts";
 import type { Integrity, StoreRun } from "../messages/removal_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { isExpected, throwIfBug } from "../../storage/util/expected.ts";
+import { ifExpected, isExpected, throwIfBug } from "../../storage/util/expected.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
 /** The delay before retrying a salvage that keeps failing, because each attempt reads the damaged files again. */
 const SALVAGE_RETRY_MS = 5_000;
-const LAST_COPY_DAMAGED =
-  "corrupted records have no other replica: writes may be lost, and deleted keys may return; " +
-  "restore a backup if you have one";
 
 export class Partitions implements CopyStates {
   readonly ownership: Ownership;
@@ -264,6 +261,8 @@ export class Partitions implements CopyStates {
     const gained = this.ownership.takeRing(ring);
     const { receiving, incoming } = this.ownership;
     const hasLostData = this.incomplete.lost.size > 0;
+    // Damage that was waiting for a repair becomes a loss if the other owners are now gone.
+    if (ring.change?.gone.length) this.reportLastCopies(this.#listUnrepaired()).catch(this.context.crash);
     this.incomplete.takeRing(ring, receiving, incoming);
     // If this node has skipped a ring epoch, it may have been restored from an old backup. It then cannot assume that
     // it has already copied the partitions that it gains, and fetches them all.
@@ -388,6 +387,25 @@ export class Partitions implements CopyStates {
     return isSaved;
   }
 
+  /** Like {@link Partitions.onDamaged}, for a caller that discards the damaged record if this resolves to true. */
+  async beforeDiscard(partition: number): Promise<boolean> {
+    return await this.onDamaged(partition) && await this.reportLastCopies([partition]);
+  }
+
+  /** Reports a loss if one of these partitions has no other owner. Resolves to false if the report cannot be saved. */
+  async reportLastCopies(partitions: readonly number[]): Promise<boolean> {
+    const { ring, node } = this.ownership;
+    if (!partitions.some((partition) => isOnlyOwner(ring, partition, node))) return true;
+    return await this.options.reportLoss().then(() => true, ifExpected(false));
+  }
+
+  /** The partitions that have damaged records, or have discarded some in this run and not fetched them again. */
+  #listUnrepaired(): number[] {
+    const { salvaging, damageAtOpen } = this.records.engine;
+    const hasDiscarded = this.damaged > 0 || damageAtOpen.some(({ kind }) => kind === "corrupt");
+    return [...salvaging?.damaged() ?? [], ...hasDiscarded ? this.incomplete.lost : []];
+  }
+
   /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
   async salvage(): Promise<void> {
     const { log } = this.records;
@@ -440,8 +458,7 @@ export class Partitions implements CopyStates {
     this.damaged++;
     const owned = lost.filter((partition) => this.ownership.has(partition));
     this.#salvaged = new Set(owned);
-    const partitions = owned.filter((partition) => !this.#hasOtherOwner(partition));
-    if (partitions.length > 0) this.records.log.error(LAST_COPY_DAMAGED, { partitions });
+    if (!await this.reportLastCopies(owned)) return false;
     const outdated = uncovered.filter((partition) =>
       this.ownership.has(partition) && this.#hasOtherOwner(partition)
     );

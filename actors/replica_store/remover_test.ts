@@ -54,6 +54,7 @@ async function open(
       positionIn: () => 0,
       mayCollect: () => true,
       onDamaged: (partition) => Promise.resolve(told.push(`partition ${partition} is damaged`) > 0),
+      beforeDiscard: () => Promise.resolve(true),
       ...more,
     },
   });
@@ -173,8 +174,8 @@ Deno.test("tombstone remover: it removes nothing from a copy that may be incompl
 
 Deno.test("tombstone remover: a damaged record is removed only after its loss was recorded and the store has switched to a new id in version vectors", async () => {
   for (const isRemembered of [true, false]) {
-    const onDamaged = () => Promise.resolve(isRemembered);
-    const { remover, engine, trees, told } = await open({ a: GARBAGE }, { onDamaged });
+    const beforeDiscard = () => Promise.resolve(isRemembered);
+    const { remover, engine, trees, told } = await open({ a: GARBAGE }, { beforeDiscard });
     const { removed } = await remover.remove(removalOf(HERE, [removableOf("a")]));
     assertEquals([removed, engine.get(0, encodeUtf8("a")) === null], [Number(isRemembered), isRemembered]);
     assertEquals([told, trees.root(0) === null], [["new writer id"], isRemembered]);

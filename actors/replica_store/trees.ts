@@ -76,6 +76,8 @@ export interface TreesParts {
    * now.
    */
   onMet(partition: number, entries: readonly PartitionEntry[]): boolean;
+  /** Called when a scan skips a damaged record or block for the first time. Other nodes will not get its keys. */
+  readonly onLeftOut?: ((partition: number) => void) | undefined;
 }
 
 type Limits = Pick<ScanOptions, "limit" | "limitBytes" | "fillsPage">;
@@ -450,6 +452,7 @@ export class Trees {
     let isDamaged = false;
     const skip = (place: string) => {
       isDamaged = true;
+      if (!this.#damaged.has(`${partition} ${place}`)) this.parts.onLeftOut?.(partition);
       if (this.#damaged.size < DAMAGED_PLACES) this.#damaged.add(`${partition} ${place}`);
     };
     const onDamaged = (error: EngineError) => {

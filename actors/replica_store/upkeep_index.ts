@@ -45,6 +45,7 @@ export class UpkeepIndex {
     readonly records: Records,
     readonly context: Pick<NodeContext<ReplicaStoreProtocol>, "after">,
     saved: ReadonlyMap<number, SavedTree>,
+    onLeftOut?: (partition: number) => void,
   ) {
     const local = new LocalRecords(records, space);
     this.#local = local;
@@ -59,6 +60,7 @@ export class UpkeepIndex {
       local,
       wake: () => this.#rebuildAfter(0),
       onMet: (partition, entries) => this.#onMet(partition, entries),
+      onLeftOut,
     }, saved);
     this.listings = new Listings(records, this.trees);
   }

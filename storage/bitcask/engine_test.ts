@@ -36,6 +36,9 @@ function names(world: SimulatedWorld, directory = DIRECTORY): string[] {
   return world.place().disk.list(directory);
 }
 
+/** The lock, and the file whose name records the range of the segments. */
+const EMPTY_FILES = 2;
+
 Deno.test("bitcask: writes in one turn of the event loop share one promise and one sync, and can be read at once", async () => {
   const world = simulatedWorld(1);
   await world.settle((await open(world)).close()); // creating the store takes a record and a sync
@@ -125,7 +128,10 @@ Deno.test("bitcask: opening a store creates missing hint files, and removes the 
   assert(names(world).includes(path(6, ".hint").slice(11)));
   const { files, diskBytes } = engine.stats();
   const sizes = names(world).map((name) => fileOf(world, `${DIRECTORY}/${name}`).length);
-  assertEquals([files, diskBytes], [names(world).length - 1, sizes.reduce((sum, size) => sum + size, 0)]);
+  assertEquals([files, diskBytes], [
+    names(world).length - EMPTY_FILES,
+    sizes.reduce((sum, size) => sum + size, 0),
+  ]);
   await world.settle(engine.close());
 });
 
@@ -134,7 +140,7 @@ Deno.test("FAULTS 48: opening fails if the newest segments are missing while the
   const last = names(world).filter((name) => name.endsWith(".seg")).sort().at(-1)!;
   const number = Number.parseInt(last);
   replaceFiles(world, { [path(number)]: null, [path(number - 1)]: null });
-  const error = await assertRejects(() => open(world), EngineError, "is missing; restore it");
+  const error = await assertRejects(() => open(world), EngineError, "is missing; nothing was changed");
   assertEquals([error.code, error.message.includes(path(number - 1))], ["corrupt", true]);
 });
 
@@ -440,7 +446,7 @@ Deno.test("bitcask: compaction removes the hint files of the segments that it re
     all.filter((name) => name.endsWith(".hint") && !all.includes(name.replace("hint", "seg"))),
     [],
   );
-  assertEquals(engine.stats().files, all.length - 1);
+  assertEquals(engine.stats().files, all.length - EMPTY_FILES);
   await world.settle(engine.close());
 });
 

@@ -18,6 +18,7 @@ import { makeDurableDirectory, writeAll } from "../engine/files.ts";
 import { BY_REFERENCE_BYTES, RecordBuffer } from "./batch.ts";
 import { END_RECORD, newSegment, SEGMENT_HEADER_BYTES } from "./format.ts";
 import type { JournalOptions, LossRecord, SegmentIdentity } from "./options.ts";
+import { writeRange } from "./segment_range.ts";
 import {
   addToDigest,
   createSegment,
@@ -106,6 +107,7 @@ export async function copySegments(
     throw new EngineError("corrupt", `${file.path} is damaged at ${damage.offset}: ${damage.detail}`);
   };
   (await createSegment(disk, directory, segment, fill)).close();
+  if (options.recordsRange) writeRange(disk, directory, complete[0] ?? newest.number, newest.number);
 }
 
 interface OpenSegment {

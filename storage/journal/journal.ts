@@ -24,6 +24,7 @@ import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
 import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";
 import type { FoundDamage, FoundRecord } from "./reader.ts";
+import { writeRange } from "./segment_range.ts";
 import { readWritten, segmentPath } from "./segments.ts";
 import { Writer } from "./writer.ts";
 import { throwIfBug } from "../util/expected.ts";
@@ -84,13 +85,26 @@ export class Journal extends Writer {
     this.#lock = lock;
     this.damageAtOpen = recovered.damage;
     this.unread = recovered.unread;
-    for (const segment of recovered.complete) this.onSegmentComplete(segment);
+    this.#complete = new Map(recovered.complete.map((segment) => [segment.number, segment]));
+    for (const { sizeBytes } of recovered.complete) this.#completeBytes += sizeBytes;
+    this.#extendRange(this.written.number);
   }
 
   protected override onSegmentComplete(segment: SegmentIdentity): void {
     this.#complete.set(segment.number, segment);
     this.#completeBytes += segment.sizeBytes;
+    this.#extendRange(segment.number + 1);
     this.onComplete(segment.number);
+  }
+
+  /** Records that the segments up to `last` exist. A failure is harmless, because it leaves the range narrower. */
+  #extendRange(last: number): void {
+    const { disk, directory, recordsRange } = this.#options;
+    try {
+      if (recordsRange) writeRange(disk, directory, this.oldest, last);
+    } catch (error) {
+      throwIfBug(error);
+    }
   }
 
   pathOf(segment: number): string {
@@ -163,8 +177,13 @@ export class Journal extends Writer {
     this.#complete.delete(number);
     this.#completeBytes -= sizeBytes;
     for (const [released, held] of this.#holds) if (held === number) await released;
+    const { disk, directory, recordsRange } = this.#options;
     try {
-      await this.#options.disk.removeInBackground(this.pathOf(number));
+      if (recordsRange) {
+        writeRange(disk, directory, this.oldest, this.written.number);
+        await this.#syncDirectory();
+      }
+      await disk.removeInBackground(this.pathOf(number));
     } catch (error) {
       this.#complete = new Map([[number, segment], ...this.#complete]);
       this.#completeBytes += sizeBytes;
@@ -187,6 +206,11 @@ export class Journal extends Writer {
 
   async #syncRemoval(): Promise<void> {
     if (!this.#isRemovalOpen) return;
+    await this.#syncDirectory();
+    this.#isRemovalOpen = false;
+  }
+
+  async #syncDirectory(): Promise<void> {
     try {
       await this.#options.disk.syncDirectory(this.#options.directory);
     } catch (error) {
@@ -194,7 +218,6 @@ export class Journal extends Writer {
       this.poison(String(error));
       throw this.refusal;
     }
-    this.#isRemovalOpen = false;
   }
 
   /** Copy the journal to `directory`, including records that are written but not durable yet; see `Engine.copyTo`. */

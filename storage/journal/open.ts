@@ -17,10 +17,11 @@
 
 import type { Disk, DiskFile } from "../env/environment.ts";
 import { type Damage, EngineError, isDamage } from "../engine/engine.ts";
-import { checkFormat, keepDamaged, wasDamaged } from "../engine/files.ts";
+import { checkFormat, keepDamaged, missingFile, wasDamaged } from "../engine/files.ts";
 import { copyRecords } from "./copy.ts";
 import { FORMAT_VERSION, newSegment, SEGMENT_HEADER_BYTES, type SegmentHeader } from "./format.ts";
 import type { JournalOptions, LossRecord, Replay, SegmentIdentity } from "./options.ts";
+import { readRange } from "./segment_range.ts";
 import { createSegment, endsAt, listSegments, readHeader, scanSegment, segmentPath } from "./segments.ts";
 import type { Continuation } from "./writer.ts";
 
@@ -33,8 +34,8 @@ export interface Recovered {
 
 export async function recover(options: JournalOptions, replay: Replay): Promise<Recovered> {
   const { disk, directory } = options;
-  const { numbers, taken, obsoleteFiles } = listSegments(disk, directory, options.companion);
-  const files = checkFiles(disk, directory, [...numbers, ...taken]);
+  const { numbers, obsoleteFiles } = requireSegments(disk, directory, options.companion);
+  const files = checkFiles(disk, directory, numbers);
   let records = 0;
   const counted: Replay = (record) => replay(record) && ++records > 0;
   const segments: Inspected[] = [];
@@ -110,19 +111,27 @@ interface SegmentFile {
   expectedBytes: number | null;
 }
 
-/**
- * Check the numbers and headers of all segments. @throws {EngineError} if one is missing, or has a format
- * version that this release cannot read
- */
+/** Lists the segments of a journal, and changes nothing. @throws {EngineError} `corrupt` if a segment is missing */
+export function requireSegments(
+  disk: Disk,
+  directory: string,
+  companion?: string,
+): ReturnType<typeof listSegments> {
+  const listed = listSegments(disk, directory, companion);
+  const present = new Set(listed.numbers);
+  const known = [...present, ...listed.taken, ...readRange(disk, directory)];
+  const last = Math.max(...known);
+  for (let number = Math.min(...known); number <= last; number++) {
+    if (!present.has(number)) throw missingFile(segmentPath(directory, number));
+  }
+  return listed;
+}
+
+/** Checks the headers of all segments. @throws {EngineError} if one has a format that this release cannot read */
 function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): SegmentFile[] {
   const files: SegmentFile[] = [];
   for (const number of numbers) {
-    const expected = numbers[0]! + files.length;
-    const path = segmentPath(directory, expected);
-    if (number !== expected || !disk.exists(path)) {
-      const detail = "is missing; restore it, or create an empty file with that name to continue without it";
-      throw new EngineError("corrupt", `${path} ${detail}`);
-    }
+    const path = segmentPath(directory, number);
     using file = disk.open(path);
     const found = readHeader(file);
     if (found) checkFormat(path, found.version, FORMAT_VERSION);

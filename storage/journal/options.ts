@@ -12,6 +12,8 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
   readonly sync: SyncPolicy;
   /** A record that would make its segment larger than this begins a new segment. Default `LIMITS.segmentBytes`. */
   readonly segmentBytes?: number;
+  /** Whether to record which segments exist, so that a missing oldest or newest one is noticed (`segment_range.ts`). */
+  readonly recordsRange?: boolean;
   /** Called after all records were replayed, before any segment is changed. If it throws, the journal is not opened. */
   readonly onReplayed?: () => void;
   /**

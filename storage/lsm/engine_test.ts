@@ -164,7 +164,8 @@ Deno.test("lsm: a full compaction leaves nothing of removed keys and dropped par
   const engine = await open(world);
   await put(world, engine, 0, 300);
   for (let n = 0; n < 300; n += 3) {
-    await world.settle(engine.write([{ partition: n % 3, key: key(n), record: null }]));
+    const removal = { partition: n % 3, key: key(n), record: null };
+    await world.settle(writePatiently(engine, world.place().clock, [removal]));
   }
   await world.settle(engine.dropPartition(1));
   const fractions: number[] = [];
@@ -1021,7 +1022,7 @@ Deno.test("lsm: if the manifest lacks the last compaction, the store does not op
     new Map([...[...world.disk.snapshot()].filter((file) => !isManifest(file)), ...older, ...log]),
   );
   const tables = names(world, ".sst");
-  await assertRejects(() => open(world, options), EngineError, "tables, or a part of its manifest");
+  await assertRejects(() => open(world, options), EngineError, ".sst, or a part of its manifest");
   assertEquals(names(world, ".sst"), tables);
 });
 

@@ -17,7 +17,7 @@
 import { LIMITS } from "../util/limits.ts";
 import { sleep } from "../env/sleep.ts";
 import { EngineError, isTransient } from "../engine/engine.ts";
-import { checkFormat } from "../engine/files.ts";
+import { adviseRestore, checkFormat } from "../engine/files.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
 import type { JournalRecord } from "../journal/options.ts";
 import { decodeEdit, EDIT_VERSION, editVersion, encodeEdit } from "./edit_codec.ts";
@@ -68,8 +68,7 @@ export async function openManifest(
       throw new EngineError(
         "corrupt",
         `${directory}: edits after number ${replay.gapAfter} are missing, so the list of SSTables is unknown; ` +
-          `nothing was changed. Restore ${options.directory} from a backup, or move it away: the node then fetches ` +
-          "its data from the other members",
+          `nothing was changed. ${adviseRestore(options)}`,
       );
     }
     inspect(replay.version);

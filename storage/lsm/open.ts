@@ -9,16 +9,17 @@
 import { concatBytes, putU32, u32At } from "../util/bytes.ts";
 import { type Disk, DiskError } from "../env/environment.ts";
 import { type Damage, EngineError } from "../engine/engine.ts";
-import { asEngineError, checkFormat } from "../engine/files.ts";
+import { adviseRestore, asEngineError, checkFormat, missingFile, wasDamaged } from "../engine/files.ts";
 import { refuseUnfinished } from "../journal/copy.ts";
 import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
+import { requireSegments } from "../journal/open.ts";
 import type { JournalRecord } from "../journal/options.ts";
-import { listSegments, readHeader, segmentPath } from "../journal/segments.ts";
+import { readHeader, segmentPath } from "../journal/segments.ts";
 import { CHANGES_RECORD, replayRecord, STORE_ID_BYTES, STORE_ID_RECORD } from "../journal/log_records.ts";
 import { FORMAT_VERSION } from "./format.ts";
 import { GapRepair } from "./gap.ts";
-import { openManifest } from "./manifest.ts";
+import { manifestDirectory, openManifest } from "./manifest.ts";
 import { Memtable } from "./memtable.ts";
 import { DEFAULTS, type LsmOptions } from "./options.ts";
 import { readFooter, tablePath } from "./table.ts";
@@ -31,10 +32,12 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
   const { disk, directory, random } = options;
   refuseUnfinished(disk, directory);
   const newId = (serial: number) => ({ serial, bytes: random.bytes(STORE_ID_BYTES) });
+  // Check this first, because opening the manifest would create its folder.
+  if (disk.exists(directory) && !disk.exists(manifestDirectory(directory))) inspect(options, null);
   let damaged = new Map<number, Damage>();
   const manifest = await openManifest(
     options,
-    (version) => damaged = inspect(disk, directory, version),
+    (version) => damaged = inspect(options, version),
     () => firstEdit(newId(1)),
   );
   let wal: Journal | null = null;
@@ -66,12 +69,15 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
     wal = await openJournal({
       ...options,
       directory: walDirectory(directory),
+      recordsRange: true,
       lossRecord,
       gapRepair: new GapRepair(),
     }, replay);
     const tree = new LsmTree(options, wal, manifest, memtables);
-    // Remove tables that the manifest does not name. They were never finished, or have been replaced.
-    await tree.discard(listTables(disk, directory).filter((number) => !manifest.version.has(number)));
+    // Remove tables that the manifest does not name. They were never finished, or have been replaced. But keep a table
+    // that was given up as damaged or missing: somebody has put it back, and it may hold the only copy of its keys.
+    const unnamed = listTables(disk, directory).filter((number) => !manifest.version.has(number));
+    await tree.discard(unnamed.filter((number) => !wasDamaged(disk, tablePath(directory, number))));
     await reachSegment(wal, last.segment, walFrom);
     await saveFindings(tree, damaged, last.storeId);
     const from = manifest.version.edit.walFrom;
@@ -90,12 +96,13 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
 }
 
 /** Returns the damage of each table whose file or footer is wrong. Throws if the store must not be opened. */
-function inspect(disk: Disk, directory: string, version: LsmVersion | null): Map<number, Damage> {
+function inspect(options: LsmOptions, version: LsmVersion | null): Map<number, Damage> {
+  const { disk, directory, isOnlyCopy } = options;
   const wal = walDirectory(directory);
-  const segments = disk.exists(wal) ? listSegments(disk, wal).numbers : [];
+  const segments = disk.exists(wal) ? requireSegments(disk, wal).numbers : [];
   const damaged = new Map<number, Damage>();
   if (version === null) {
-    if (segments.length + listTables(disk, directory).length > 0) throw missing(directory, "its manifest");
+    if (segments.length + listTables(disk, directory).length > 0) throw incomplete(options, "its manifest");
     return damaged;
   }
   for (const number of segments) {
@@ -105,8 +112,10 @@ function inspect(disk: Disk, directory: string, version: LsmVersion | null): Map
   }
   const { walFrom, nextFile } = version.edit;
   // Log replay starts at segment `walFrom`. If that segment is missing, the store has lost data.
-  if (walFrom > 0 && (segments[0] ?? Infinity) > walFrom) {
-    throw missing(directory, `segment ${walFrom} of its log, or a part of its manifest`);
+  const firstSegment = Math.max(1, walFrom); // 0 means that the store had no log yet
+  const hasLog = walFrom > 0 || segments.length > 0;
+  if (hasLog && (segments[0] ?? Infinity) > firstSegment) {
+    throw incomplete(options, `segment ${firstSegment} of its log, or a part of its manifest`);
   }
   for (const table of version.tables()) {
     const path = tablePath(directory, table.number);
@@ -115,10 +124,11 @@ function inspect(disk: Disk, directory: string, version: LsmVersion | null): Map
   }
   // Refuse to open if a listed table is missing and a table newer than the manifest exists (`nextFile` or higher).
   // Together, these suggest that the manifest has lost its last edits.
-  const hasMissing = [...damaged.values()].some(({ path }) => !disk.exists(path));
-  if (hasMissing && listTables(disk, directory).some((number) => number >= nextFile)) {
-    throw missing(directory, "tables, or a part of its manifest");
+  const missing = [...damaged.values()].find(({ path }) => !disk.exists(path));
+  if (missing && listTables(disk, directory).some((number) => number >= nextFile)) {
+    throw incomplete(options, `${missing.path}, or a part of its manifest`);
   }
+  if (missing && isOnlyCopy) throw missingFile(missing.path);
   return damaged;
 }
 
@@ -127,12 +137,9 @@ function listTables(disk: Disk, directory: string): number[] {
   return disk.list(directory).filter((name) => /^\d{10}\.sst$/.test(name)).map((name) => parseInt(name));
 }
 
-function missing(directory: string, what: string): EngineError {
-  return new EngineError(
-    "corrupt",
-    `${directory} is incomplete: it lacks ${what}; nothing was changed. ` +
-      "Restore it from a backup, or move it away: the node then fetches its data from the other members",
-  );
+function incomplete(options: LsmOptions, what: string): EngineError {
+  const detail = `${options.directory} is incomplete: it lacks ${what}; nothing was changed`;
+  return new EngineError("corrupt", `${detail}. ${adviseRestore(options)}`);
 }
 
 /** Describes what is wrong with the file or the footer of a table; null if nothing is. The blocks are not checked. */

@@ -132,6 +132,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     refusing: { store: "full: no space left", others: null },
   }],
   [["catching-up"], { uncompared: 3 }],
+  [["data-lost", "under-replicated"], { ring: LONE, reach: new Map(), lossMarker: "/data/lost-data" }],
   [["damaged"], { damagedFiles: 2 }],
   [["incomplete"], { incomplete: new Set([1, 2]) }],
   [["no-quorum", "member-down", "incomplete"], {

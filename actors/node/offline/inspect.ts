@@ -15,7 +15,7 @@ import { missingFrom } from "../backup_manifest.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { backupProblem } from "../path_guard.ts";
 import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
-import { fileSizes } from "../stores.ts";
+import { fileSizes, hadStoreOnDisk } from "../stores.ts";
 import { mayLackWrites } from "../../dynamo/recovery/trust.ts";
 import { savedTrust } from "../trust_record.ts";
 import {
@@ -86,6 +86,9 @@ export async function verifyDirectory(
   const stores: EngineStats[] = [];
   await withJournal(tools, path, damage, async (journal) => {
     damage.push(...journal?.damageAtOpen ?? []);
+    if (journal !== null && engines.length === 0 && hadStoreOnDisk(journal)) {
+      damage.push({ kind: "corrupt", path, offset: 0, detail: "the folder of the store is missing" });
+    }
     for (const [index, engine] of engines.entries()) {
       await withStore(tools, path, engine, damage, async (store) => {
         damage.push(...store.damageAtOpen);
@@ -98,7 +101,7 @@ export async function verifyDirectory(
 }
 
 const REPAIR_ADVICE =
-  "Start the node, which removes damaged data and fetches it from the other members, then compact again";
+  "Start the node, which discards the damaged data and repairs what it can, then compact again";
 
 /** The result of an offline compaction. Nothing is compacted if `damage` is found, because that would hide it. */
 export interface Compactions {

@@ -170,6 +170,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     wallMs: () => null,
     node: NODE,
     trust,
+    reportLoss: () => Promise.resolve(),
     gcRounds,
     ...(options.space && { space: options.space }),
     ...(options.budget && { budget: options.budget }),

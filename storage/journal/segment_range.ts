@@ -1,0 +1,33 @@
+/**
+ * Records which segments a store's log must have, so that a missing one is noticed.
+ *
+ * A gap in the numbers reveals a missing segment in the middle. But a log without its oldest segment looks as if it had
+ * been cleaned, and a log without its newest segment looks as if it had not grown yet. So an empty file carries the
+ * range in its name, such as `segments-7-12`. A name changes atomically, needs no disk space, and cannot be truncated.
+ *
+ * The range may be narrower than the log, but never wider: a segment enters it after the segment is durable, and leaves
+ * it durably before the segment is removed. Without the file, only gaps are noticed until the next start creates it.
+ *
+ * @module
+ */
+
+import type { Disk } from "../env/environment.ts";
+
+const NAME = /(?:^|\/)segments-(\d{1,10})-(\d{1,10})$/;
+
+export function isRangeFile(path: string): boolean {
+  return NAME.test(path);
+}
+
+/** Returns the numbers of the first and the last segment that must exist. Empty if no range is recorded. */
+export function readRange(disk: Disk, directory: string): number[] {
+  return disk.list(directory).flatMap((name) => NAME.exec(name)?.slice(1).map(Number) ?? []);
+}
+
+/** Records the range. It is durable once the caller has synced the directory. @throws {DiskError} */
+export function writeRange(disk: Disk, directory: string, first: number, last: number): void {
+  const name = `segments-${first}-${last}`;
+  const earlier = disk.list(directory).filter(isRangeFile);
+  if (earlier.length === 0) disk.open(`${directory}/${name}`, { write: true, create: true }).close();
+  for (const old of earlier) if (old !== name) disk.rename(`${directory}/${old}`, `${directory}/${name}`);
+}

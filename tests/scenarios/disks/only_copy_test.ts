@@ -1,0 +1,328 @@
+/**
+ * A node that loses records without another replica must say so until the operator has dealt with the loss, and a
+ * cluster of one must not start without files that may turn up again. `only_copy_sweep_test.ts` tries every file.
+ */
+
+import { run } from "../../../cli/run.ts";
+import { CliWorld } from "../../../cli/testing/world.ts";
+import { Client } from "../../../net/client/client.ts";
+import { ENGINES } from "../../../storage/engine/engines.ts";
+import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
+import { DiskError } from "../../../storage/env/environment.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { BACKUP, backUp, lose, parts, putBack } from "../helpers/backups.ts";
+import {
+  DISK_ENGINES,
+  end,
+  findWrongKeys,
+  NODE,
+  problemsOf,
+  tryStart,
+  without,
+  withPast,
+} from "../helpers/only_copy.ts";
+import { onStage, type Stage, statusOf } from "../helpers/stage.ts";
+// The commands load these modules when they run, and a simulation cannot wait for that.
+import "../../../actors/node/offline/cluster_backup.ts";
+import "../../../actors/node/offline/download.ts";
+
+const MARKER = "data/lost-data";
+const LOSS = ["data-lost", "under-replicated"];
+
+async function denamo({ world }: Stage, line: string) {
+  const environment = world.environment(NODE);
+  const cli = new CliWorld({ environment });
+  cli.connect = () => Client.connect(`${NODE}.invalid:3001`, { environment, discover: false });
+  return { code: await run(line.split(" "), cli), output: cli.stdout + cli.stderr };
+}
+
+/** Flips a bit in a current value of the stopped first node, in a table or in a segment. Returns the file's path. */
+function damageValue({ world }: Stage, suffix: ".sst" | ".seg"): string {
+  const disk = world.disk(NODE);
+  for (const [path, bytes] of disk.snapshot()) {
+    const position = path.endsWith(suffix)
+      ? new TextDecoder("latin1").decode(bytes!).search(/value 3 of k\d*[1-9]\./)
+      : -1;
+    if (position < 0) continue;
+    disk.flipBit(path, position);
+    return path;
+  }
+  throw new Error(`no ${suffix} file has a current value`);
+}
+
+const SUFFIX = { lsm: ".sst", bitcask: ".seg" } as const;
+const pathsIn = (files: DiskSnapshot, pattern: RegExp) =>
+  [...files.keys()].filter((path) => pattern.test(path)).sort();
+const untilLoss = (stage: Stage) => stage.until(async () => (await problemsOf(stage))[0] === "data-lost");
+
+for (const engine of DISK_ENGINES) {
+  Deno.test(`a loss that a read finds is reported across restarts, until the operator accepts it (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      await end(stage);
+      const path = damageValue(stage, SUFFIX[engine]);
+      await stage.cluster.start(0);
+      await findWrongKeys(stage, acknowledged);
+      await untilLoss(stage);
+      await stage.sleep(1_000);
+      for (const power of [false, true]) {
+        void stage.cluster.kill(0, { power });
+        await stage.cluster.start(0);
+        assertEquals(await problemsOf(stage), LOSS);
+      }
+      const wrongKeys = await findWrongKeys(stage, acknowledged);
+      assert(wrongKeys.length > 0 && wrongKeys.length < 5, wrongKeys.join());
+      assert(stage.world.disk(NODE).snapshot().has(`${path}.damaged`));
+      assertMatch((await denamo(stage, "health")).output, /^degraded: data was lost/);
+      assertMatch(
+        (await denamo(stage, "status")).output,
+        /restore --all BACKUP.*accept the loss.*rm data\/lost-data/s,
+      );
+      for (const line of ["backup /one", "backup --all /all"]) {
+        const { code, output } = await denamo(stage, line);
+        assertEquals(code, 8, output);
+        assertMatch(output, /has lost data that had no other replica/);
+      }
+      assert((await denamo(stage, "storage verify /all")).code !== 0);
+      stage.world.environment(NODE).disk.remove(MARKER);
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+      await end(stage);
+      await stage.cluster.start(0);
+      assertEquals(await findWrongKeys(stage, acknowledged), wrongKeys);
+      await stage.sleep(10_000);
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+      assertEquals((await denamo(stage, "backup --all /later")).code, 0);
+    }));
+
+  Deno.test(`no damaged record is discarded while the loss cannot be marked (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      await end(stage);
+      damageValue(stage, SUFFIX[engine]);
+      stage.world.disk(NODE).beforeEach = (operation, path) => {
+        if (operation === "open" && path.endsWith(MARKER)) throw new DiskError("io", path, "injected");
+      };
+      await stage.cluster.start(0);
+      await findWrongKeys(stage, acknowledged);
+      await stage.sleep(20_000);
+      assertEquals((await statusOf(stage, 0)).store.engine.damagedFiles, 1);
+      assertEquals((await denamo(stage, "backup --all /all")).code, 8);
+      stage.world.disk(NODE).beforeEach = null;
+      await untilLoss(stage);
+    }));
+
+  Deno.test(`damage in the log is reported, at whichever step the power fails during the start (${engine})`, () =>
+    withPast({ engine }, async (stage) => {
+      const { cluster, world, sleep } = stage;
+      const disk = world.disk(NODE);
+      // Without hint files, bitcask reads its segments when it starts.
+      disk.restore(new Map([...await end(stage, "kill")].filter(([path]) => !path.endsWith(".hint"))));
+      damageValue(stage, ".seg");
+      const files = disk.snapshot();
+      for (let steps = 0, wasCut = true; wasCut; steps++) {
+        disk.restore(files);
+        let left = steps;
+        disk.beforeEach = (operation) => {
+          if (operation.startsWith("sync") && left-- === 0) world.killNode(NODE);
+        };
+        cluster.start(0).then(() => disk.beforeEach = null, () => {});
+        await sleep(200);
+        disk.beforeEach = null;
+        wasCut = left < 0;
+        if (cluster.nodes.length > 0) void cluster.kill(0);
+        disk.crash();
+        await cluster.start(0);
+        await untilLoss(stage);
+        await end(stage, "kill");
+      }
+    }));
+
+  Deno.test(`the restore of an intact backup ends the report, and is no loss itself (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      await backUp(stage, 0);
+      stage.world.environment(NODE).disk.open(MARKER, { write: true, create: true }).close();
+      for (const wholeCluster of [false, true]) {
+        lose(stage, 0);
+        await putBack(stage, 0, wholeCluster);
+        await stage.cluster.start(0);
+        await stage.sleep(10_000);
+        assertEquals(await findWrongKeys(stage, acknowledged), []);
+        assert(!(await problemsOf(stage)).includes("data-lost"));
+      }
+    }));
+
+  for (const suffix of new Set([".seg", SUFFIX[engine]] as const)) {
+    Deno.test(`a cluster of three that repairs a member's damaged ${suffix} file reports no loss (${engine})`, () =>
+      withPast({ engine, nodes: 3 }, async (stage, acknowledged) => {
+        await end(stage, "kill");
+        damageValue(stage, suffix);
+        await stage.cluster.start(0);
+        await stage.sleep(2_000);
+        assertEquals(await findWrongKeys(stage, acknowledged), []);
+        await stage.sleep(10_000);
+        assert((await statusOf(stage, 0)).store.damage > 0);
+        for (const index of [0, 1, 2]) {
+          await stage.until(async () => (await problemsOf(stage, index)).length === 0);
+        }
+      }));
+  }
+
+  for (const where of ["a value", "the whole store"]) {
+    Deno.test(`with a replication factor of 1, a member of three reports that it has lost ${where} (${engine})`, () =>
+      withPast({ engine, nodes: 3, n: 1 }, async (stage, acknowledged) => {
+        const files = await end(stage);
+        if (where === "a value") damageValue(stage, SUFFIX[engine]);
+        else stage.world.disk(NODE).restore(without(files, `data/${engine}`));
+        await stage.cluster.start(0);
+        await stage.sleep(2_000);
+        await findWrongKeys(stage, acknowledged);
+        await untilLoss(stage);
+      }));
+  }
+
+  Deno.test(`a single node that first meets its damage while a second member copies its data reports the loss (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      await end(stage);
+      damageValue(stage, SUFFIX[engine]);
+      await stage.cluster.start(0);
+      await stage.cluster.start(1, { seeds: [stage.cluster.addressOf(0)] });
+      await stage.sleep(30_000);
+      assertEquals((await statusOf(stage, 0)).members, 2);
+      assert((await findWrongKeys(stage, acknowledged)).length > 0);
+      assertEquals(await problemsOf(stage), LOSS);
+    }));
+
+  Deno.test(`a member whose other owner is gone reports the records that it discards (${engine})`, () =>
+    withPast({ engine, nodes: 3, n: 2 }, async (stage, acknowledged) => {
+      const { cluster } = stage;
+      const { id } = cluster.node(1);
+      await end(stage);
+      // Damage a value of every partition, because only some of them are shared with the lost member.
+      for (let n = 0; n < 15; n++) damageValue(stage, SUFFIX[engine]);
+      await cluster.kill(1);
+      await cluster.start(0);
+      await stage.sleep(20_000);
+      await using client = await cluster.connect({ to: [0] });
+      const outcome = await client.admin("forceRemove", { ids: [id] });
+      assert(outcome.ok, JSON.stringify(outcome));
+      await findWrongKeys(stage, acknowledged);
+      await untilLoss(stage);
+    }));
+}
+
+Deno.test("a loss that only the scrub finds is reported", () =>
+  withPast({ engine: "lsm", scrubEveryMs: 5_000 }, async (stage) => {
+    damageValue(stage, ".sst");
+    await untilLoss(stage);
+  }));
+
+Deno.test("damage to a hint file, or to a table's footer or index, is no loss", async () => {
+  for (const engine of DISK_ENGINES) {
+    await withPast({ engine, scrubEveryMs: 2_000 }, async (stage, acknowledged) => {
+      const files = await end(stage);
+      const paths = pathsIn(files, /^data\/\w+\/\d+\.(sst|hint)$/);
+      for (const [index, path] of paths.entries()) {
+        stage.world.disk(NODE).flipBit(path, files.get(path)!.length - (index % 2 === 0 ? 10 : 66));
+      }
+      await stage.cluster.start(0);
+      await stage.sleep(20_000);
+      assertEquals(await findWrongKeys(stage, acknowledged), []);
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+    });
+  }
+});
+
+const MISSING = [
+  ["lsm", "a table", /^data\/lsm\/\d+\.sst$/, 0],
+  ["lsm", "its oldest segment", /^data\/lsm\/wal\/\d+\.seg$/, 0],
+  ["lsm", "its newest segment", /^data\/lsm\/wal\/\d+\.seg$/, -1],
+  ["bitcask", "its oldest segment", /^data\/bitcask\/\d+\.seg$/, 0],
+  ["bitcask", "its newest segment", /^data\/bitcask\/\d+\.seg$/, -1],
+  ["memory", "its oldest segment", /^data\/memory\/\d+\.seg$/, 0],
+] as const;
+
+for (const [engine, what, pattern, index] of MISSING) {
+  Deno.test(`a single node does not start without ${what}, until it is put back or given up (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      const disk = stage.world.disk(NODE);
+      const files = await end(stage, "kill");
+      const path = pathsIn(files, pattern).at(index)!;
+      disk.restore(without(without(files, path), path.replace(".seg", ".hint")));
+      assertMatch(await tryStart(stage) ?? "", new RegExp(`${path} is missing.*create an empty file`));
+      const refused = disk.snapshot();
+
+      disk.restore(new Map(refused).set(path, files.get(path)!));
+      await stage.cluster.start(0);
+      assertEquals(await findWrongKeys(stage, acknowledged), []);
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+      await end(stage);
+
+      disk.restore(new Map(refused).set(path, new Uint8Array(0)));
+      await stage.cluster.start(0);
+      await untilLoss(stage);
+      await stage.sleep(2_000);
+      assert((await findWrongKeys(stage, acknowledged)).length < acknowledged.size / 2);
+      if (what !== "a table") return;
+
+      // The table turns up after it was given up.
+      disk.restore(new Map(await end(stage)).set(path, files.get(path)!));
+      await stage.cluster.start(0);
+      assertEquals((await end(stage)).get(path), files.get(path));
+    }));
+
+  if (what === "a table") continue;
+  Deno.test(`a member of three notices that ${what} is missing, and is repaired without it (${engine})`, () =>
+    withPast({ engine, nodes: 3 }, async (stage, acknowledged) => {
+      const disk = stage.world.disk(NODE);
+      const files = await end(stage, "kill");
+      const path = pathsIn(files, pattern).at(index)!;
+      disk.restore(without(without(files, path), path.replace(".seg", ".hint")));
+      assertMatch(await tryStart(stage) ?? "", new RegExp(`${path} is missing`));
+      disk.restore(new Map(disk.snapshot()).set(path, new Uint8Array(0)));
+      await stage.cluster.start(0);
+      await stage.until(async () => (await problemsOf(stage)).length === 0);
+      await stage.cluster.kill(1);
+      assertEquals(await findWrongKeys(stage, acknowledged), []);
+    }));
+}
+
+for (const engine of ENGINES) {
+  Deno.test(`a single node does not start if its store's folder is missing or empty (${engine})`, () =>
+    withPast({ engine }, async (stage) => {
+      const disk = stage.world.disk(NODE);
+      const store = `data/${engine}`;
+      const rest = without(await end(stage), store);
+      for (const files of [new Map(rest).set(store, null), rest]) {
+        disk.restore(files);
+        assertMatch(await tryStart(stage) ?? "", new RegExp(`${store} is missing or empty.*move data away`));
+        assertEquals(parts(disk.snapshot(), store)[0], parts(files, store)[0]);
+      }
+      const { code, output } = await denamo(stage, "storage verify data");
+      assertEquals([code, output.includes("the folder of the store is missing")], [1, true], output);
+    }));
+
+  Deno.test(`a backup without the file that names its segments loses nothing (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      await backUp(stage, 0);
+      lose(stage, 0);
+      const files = stage.world.disk(NODE).snapshot();
+      stage.world.disk(NODE).restore(without(files, pathsIn(files, /\/segments-/)[0]!));
+      assertMatch((await denamo(stage, `restore --all ${BACKUP} data`)).output, /loses no write/);
+      await stage.cluster.start(0);
+      assertEquals(await findWrongKeys(stage, acknowledged), []);
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+    }));
+}
+
+Deno.test("an empty single node may change its engine back and forth, and reports no loss", () =>
+  onStage({ nodes: 1 }, async (stage) => {
+    const storages = [
+      { engine: "bitcask" },
+      { engine: "lsm" },
+      { engine: "memory", persist: false },
+      {},
+    ] as const;
+    for (const storage of storages) {
+      await end(stage);
+      await stage.cluster.start(0, { storage });
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+    }
+  }));
