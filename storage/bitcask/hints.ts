@@ -206,6 +206,7 @@ export class Hints {
       await file.sync();
       file.close();
       if (journal.find(segment.number)) {
+        journal.checkAttached();
         disk.rename(temporary, path);
         this.#sizes.set(segment.number, sizeBytes);
         await disk.syncDirectory(directory);

@@ -22,7 +22,7 @@
  */
 
 import { assert, isFailedAssertion } from "../util/assert.ts";
-import { DiskError, type DiskFile, type Timer } from "../env/environment.ts";
+import type { DiskFile, Timer } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";
 import { EngineError, isTransient } from "../engine/engine.ts";
 import { asWriteError, writeAll } from "../engine/files.ts";
@@ -216,6 +216,16 @@ export class Writer {
     this.#queue = [];
   }
 
+  /**
+   * Poison the journal and throw if its file was removed or replaced: syncs would still succeed, but save nothing. Also
+   * call this before changing other files of the store, because their paths may now lead into a copy that needs them.
+   */
+  checkAttached(): void {
+    if (!this.#file.isDetached?.()) return;
+    this.poison(`${this.#file.path}: the file was removed or replaced while in use`);
+    throw this.refusal;
+  }
+
   #closed(): EngineError {
     return new EngineError("closed", `the journal in ${this.#options.directory} is closed`);
   }
@@ -339,13 +349,9 @@ export class Writer {
     if (!this.#unsynced) return;
     this.#durableEnd = this.#writtenEnd;
     if (this.#writtenEnd !== this.#endedAt) this.#syncs++; // the sync of an end record alone does not count
-    const { path } = this.#file;
     try {
       await this.#file.sync();
-      // If somebody has removed the file, writes and syncs still succeed. But the data is lost when this process ends.
-      if (!this.#options.disk.exists(path)) {
-        throw new DiskError("not-found", path, "the file was removed while in use");
-      }
+      this.checkAttached();
     } catch (error) {
       this.poison(String(error));
       throw this.refusal;

@@ -147,6 +147,7 @@ export class LsmTree {
   async #removeTables(numbers: readonly number[]): Promise<void> {
     for (const number of numbers) {
       try {
+        this.manifest.journal.checkAttached();
         await this.tables.remove(number);
       } catch (error) {
         const { log, directory } = this.options;

@@ -200,6 +200,20 @@ conforms("disk: files and directories can be synced", async ({ environment: { di
   }
 });
 
+conforms("disk: an open file knows whether its path still leads to it", ({ environment: { disk }, root }) => {
+  using created = disk.open(`${root}/a`, WRITE);
+  using opened = disk.open(`${root}/a`, WRITE);
+  const detached = () => [created.isDetached?.(), opened.isDetached?.()];
+  disk.link(`${root}/a`, `${root}/b`);
+  assertEquals(detached(), [false, false]);
+  disk.remove(`${root}/a`);
+  assertEquals(detached(), [true, true]);
+  disk.open(`${root}/a`, WRITE).close();
+  assertEquals(detached(), [true, true]);
+  disk.rename(`${root}/b`, `${root}/a`);
+  assertEquals(detached(), [false, false]);
+}, NEEDS_UNIX);
+
 conforms("disk: files keep their creation time", async ({ environment: { disk, clock }, root, settle }) => {
   const make = (name: string) => disk.open(`${root}/${name}`, WRITE);
   const file = make("a");

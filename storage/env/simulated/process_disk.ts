@@ -12,7 +12,7 @@ import {
   PAGE_BYTES,
 } from "../environment.ts";
 import { PrefetchThreads, type ReadAccount } from "../slow_reads.ts";
-import { TreeDisk } from "../tree_disk.ts";
+import { normalize, TreeDisk } from "../tree_disk.ts";
 import type { DiskFaults } from "./disk.ts";
 import type { Events, Process } from "./events.ts";
 import { SimulatedFile } from "./file.ts";
@@ -23,7 +23,7 @@ import type { SimulatedVolume } from "./volume.ts";
 /** An operation on a disk or a file. */
 export type DiskOperation =
   | keyof Disk
-  | Exclude<keyof DiskFile, "path" | "size" | "hasBadPage" | "close" | typeof Symbol.dispose>;
+  | Exclude<keyof DiskFile, "path" | "size" | "hasBadPage" | "isDetached" | "close" | typeof Symbol.dispose>;
 
 interface Parts {
   readonly names: Namespace;
@@ -189,6 +189,11 @@ class ProcessFile implements DiskFile {
   size(): number {
     this.#check();
     return this.file.view().length;
+  }
+
+  isDetached(): boolean {
+    this.parts.guard("exists", this.path);
+    return this.parts.names.get(normalize(this.path)) !== this.file;
   }
 
   read(into: Uint8Array, position: number): number {
