@@ -63,7 +63,7 @@ function diskOf({ world }: Stage, name: string) {
 
 /** The nodes that have a snapshot. */
 function snapshots(stage: Stage): number[] {
-  return NODES.filter((node) => diskOf(stage, nodeName(node)).exists("data/snapshot"));
+  return NODES.filter((node) => diskOf(stage, nodeName(node)).exists("data/snapshot.denamo"));
 }
 
 function partOf({ cluster }: Stage, directory: string, node: number): string {

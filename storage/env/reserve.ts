@@ -45,7 +45,7 @@ const SLICE_MS = 20;
 const BLOCK_BYTES = 4096;
 /** The pause before the next attempt to reserve space on a full disk. */
 const RETRY_BACKOFF = { minMs: 10_000, maxMs: 600_000 };
-const NAME = "reserve";
+const NAME = "reserve.denamo";
 /** The fraction of the reserve that deletes may use. */
 const DELETES_SHARE = 1 / 4;
 /**

@@ -265,8 +265,8 @@ Deno.test("a backup does not link the open lock file, whose second name Windows 
     const linked: string[] = [];
     machine.disk.beforeEach = (operation, path) => void (operation === "link" && linked.push(path));
     assert((await machine.backUp(open, "/backup")).ok);
-    assertEquals(linked, ["data/snapshot/probe"]);
-    assertEquals(machine.environment.disk.exists("data/snapshot"), false);
+    assertEquals(linked, ["data/snapshot.denamo/probe"]);
+    assertEquals(machine.environment.disk.exists("data/snapshot.denamo"), false);
   })());
 });
 
@@ -278,8 +278,8 @@ perEngine("a backup to another file system is copied, and leaves no temporary fi
     const { disk } = machine.environment;
     const outcome = await machine.backUp(open, "/far/backup", twoFileSystems(disk));
     assert(outcome.ok);
-    assertEquals(filesBelow(disk, "data/snapshot"), []);
-    assertEquals(disk.exists("data/snapshot"), false);
+    assertEquals(filesBelow(disk, "data/snapshot.denamo"), []);
+    assertEquals(disk.exists("data/snapshot.denamo"), false);
     const { whole, stores } = await verifyDirectory(machine.environment, "/far/backup", ignore);
     assertEquals([whole, stores[0]!.keys], [true, KEYS]);
   })());
@@ -343,7 +343,7 @@ perEngine(
             assertEquals([whole, stores[0]!.keys], [true, 20]);
           }
           await clearSnapshot({ settings, environment });
-          assertEquals(disk.exists("data/snapshot"), false);
+          assertEquals(disk.exists("data/snapshot.denamo"), false);
           const open = await machine.open();
           assertEquals(open.store.stats().keys, 20);
           await open.store.close();
@@ -442,7 +442,7 @@ perEngine("a backup that finds no space fails, and leaves no files", async (engi
       assert(!outcome.ok && outcome.code === "disk");
       assertMatch(outcome.message, /no space/);
       assertEquals(machine.environment.disk.exists("/far/backup"), false);
-      assertEquals(machine.environment.disk.exists("data/snapshot"), false);
+      assertEquals(machine.environment.disk.exists("data/snapshot.denamo"), false);
     }
     machine.disk.faults.capacityBytes = Infinity;
     assertEquals((await machine.backUp(open, "/far/backup")).ok, true);

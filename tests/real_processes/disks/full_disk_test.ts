@@ -47,7 +47,7 @@ Deno.test("on a real full disk, clients leave the reserve, deletes make room, an
     });
   await fillTo(400);
   assert(count * VALUE.length < 20 * MIB, `${count} values were stored`);
-  await until("the whole reserve", () => Deno.statSync(`${path}/reserve`).size === 12 * MIB || null);
+  await until("the whole reserve", () => Deno.statSync(`${path}/reserve.denamo`).size === 12 * MIB || null);
   for (let n = 0; n < 100; n++) await client.delete(`k${n}`, { timeoutMs: 30_000 });
   await fillTo(490);
   for (let n = 100; n < 200; n++) await client.delete(`k${n}`, { timeoutMs: 30_000 });

@@ -28,7 +28,7 @@ function stage(engine: EngineName, nodes: number, play: (stage: Stage) => Promis
 }
 
 function reserveOf({ world }: Stage, index = 0): number {
-  return world.disk(nodeName(index)).snapshot().get("data/reserve")?.length ?? 0;
+  return world.disk(nodeName(index)).snapshot().get("data/reserve.denamo")?.length ?? 0;
 }
 
 /** The size of a node's files, without the reserve. */

@@ -24,7 +24,7 @@ function fill({ world }: Stage, index: number, leftBytes = 0): void {
 }
 
 function reserveOf({ world }: Stage, index: number): number {
-  return world.disk(nodeName(index)).snapshot().get("data/reserve")?.length ?? 0;
+  return world.disk(nodeName(index)).snapshot().get("data/reserve.denamo")?.length ?? 0;
 }
 
 function stage(
