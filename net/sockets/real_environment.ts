@@ -24,10 +24,11 @@ export interface RealOptions {
   readonly logLevel?: LogLevel;
   /**
    * Write the log of this process to standard error in this format (see {@link logToStderr}). If absent, the
-   * LogTape configuration of the application decides where the log goes. If the application has not configured
-   * LogTape, nothing is written.
+   * LogTape configuration of the application decides where the log goes.
    */
   readonly logFormat?: LogFormat;
+  /** The lowest level of the lines that go to standard error while LogTape is not configured. Default `silent`. */
+  readonly stderrLevel?: LogLevel;
 }
 
 /**
@@ -48,7 +49,7 @@ export interface RealOptions {
  */
 export function realEnvironment(options: RealOptions): Environment {
   if (options.logFormat) logToStderr(options.logFormat);
-  const log = realLog(options.node, options.logLevel ?? "info");
+  const log = realLog(options.node, options.logLevel ?? "info", options.stderrLevel);
   return {
     clock: new RealClock(),
     random: new RealRandom(),

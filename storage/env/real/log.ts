@@ -3,8 +3,8 @@
  *
  * LogTape has one configuration for the process, but a process may run several nodes, each with a log level of its own.
  * So a {@link realLog} drops the lines below the level of its node, and gives all other lines to the logger
- * `["denamo", node]`. The application configures LogTape, and so decides where the lines go. A process without such a
- * configuration, such as the CLI, calls {@link logToStderr}; otherwise nothing is written.
+ * `["denamo", node]`. The application configures LogTape, and so decides where the lines go; the CLI does this with
+ * {@link logToStderr}. Until then, an embedded node bypasses LogTape, which can be configured only once.
  */
 
 import { configureSync, getConfig, getLogger, type LogRecord } from "@logtape/logtape";
@@ -22,20 +22,23 @@ const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, e
 
 /**
  * Create the log of one node. It drops lines below `level`, but keeps security events (lines with an `audit`
- * field) unless `level` is `silent`.
+ * field) unless `level` is `silent`. While LogTape is not configured, lines from `stderrLevel` up go to standard error.
  */
-export function realLog(node: string, level: LogLevel): Log {
+export function realLog(node: string, level: LogLevel, stderrLevel: LogLevel = "silent"): Log {
   return createLog((lineLevel, message, fields) => {
     const isAudit = fields["audit"] !== undefined && level !== "silent";
     if (RANK[lineLevel] < RANK[level] && !isAudit) return;
-    // Call emit(), because info() would treat braces in the message as placeholders.
-    getLogger(["denamo", node]).emit({
+    const record: LogRecord = {
+      category: ["denamo", node],
       level: lineLevel === "warn" ? "warning" : lineLevel,
       message: [message],
       rawMessage: message,
       timestamp: Date.now(),
       properties: fields,
-    });
+    };
+    // Call emit(), because info() would treat braces in the message as placeholders.
+    getLogger(record.category).emit(record);
+    if (RANK[lineLevel] >= RANK[stderrLevel] && getConfig() === null) standardError.write(textLine(record));
   });
 }
 
