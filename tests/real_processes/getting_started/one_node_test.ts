@@ -33,7 +33,11 @@ function blockWith(text: string): string {
   return blocks[0]!;
 }
 
-const MAIN = blockWith("Node.start");
+const DB = blockWith("Node.start");
+const MAIN = blockWith("export default");
+/** The arguments of `deno` that start the page's application. `run.ts` serves it without `deno serve`. */
+const SERVE = "serve -A --host 127.0.0.1 --port 8000 main.ts";
+const RUN = "run -A run.ts";
 /** Stands in for the installed command. */
 const DENAMO = [Deno.execPath(), ...denoRun()].map((word) => `"${word}"`).join(" ");
 
@@ -56,20 +60,24 @@ class Project implements AsyncDisposable {
     Deno.symlinkSync(fileURLToPath(ROOT), `${this.parent}/denamo`);
     Deno.mkdirSync(this.folder);
     Deno.writeTextFileSync(`${this.folder}/deno.json`, blocksOf("tutorial.md")[0]!);
+    Deno.writeTextFileSync(`${this.folder}/main.ts`, MAIN);
+    Deno.writeTextFileSync(
+      `${this.folder}/run.ts`,
+      `import app from "./main.ts"; Deno.serve({ hostname: "127.0.0.1", port: ${this.#httpPort} }, app.fetch);`,
+    );
   }
 
-  /** Saves `code` as the application's main file, and runs it without waiting for its web server. */
-  spawn(code: string): Running {
-    const main = code.replace("port: 3001", `port: ${this.nodePort}`)
-      .replace("port: 8000", `port: ${this.#httpPort}`);
-    Deno.writeTextFileSync(`${this.folder}/main.ts`, main);
-    return this.stack.use(new Running({ args: ["run", "-A", "main.ts"], cwd: this.folder }));
+  /** Saves `code` as `db.ts`, and runs the application without waiting for its web server. */
+  spawn(code: string, command = SERVE): Running {
+    Deno.writeTextFileSync(`${this.folder}/db.ts`, code.replace("port: 3001", `port: ${this.nodePort}`));
+    const args = command.replace("8000", `${this.#httpPort}`).split(" ");
+    return this.stack.use(new Running({ args, cwd: this.folder }));
   }
 
   /** Starts the application, and waits until its web server listens. */
-  async start(code = MAIN): Promise<Running> {
-    const app = this.spawn(code);
-    await until("the application", () => !app.alive || app.err.some((line) => line.startsWith("Listening")));
+  async start(code = DB, command = SERVE): Promise<Running> {
+    const app = this.spawn(code, command);
+    await until("the application", () => !app.alive || app.err.some((line) => line.includes("Listening")));
     assert(app.alive, app.err.join("\n"));
     return app;
   }
@@ -89,6 +97,11 @@ class Project implements AsyncDisposable {
   }
 }
 
+/** The lines that the application's node has logged to standard error, without their times and node names. */
+function logOf(app: Running): string[] {
+  return app.err.flatMap((line) => /^\S+Z (\w+) +\S+ (.*)/.exec(line)?.slice(1).join(" ") ?? []);
+}
+
 /** Sends a signal to the application, which must then exit cleanly. */
 async function stop(app: Running, signal: Deno.Signal): Promise<void> {
   app.signal(signal);
@@ -103,7 +116,7 @@ Deno.test("an embedded node reports degraded, locks its directory, and keeps its
   const [command, expected] = blockWith("degraded").slice("$ ".length).split(/…?\n/) as [string, string];
   assertEquals((await project.run(command)).slice(0, expected.length), expected);
 
-  const onAnyPort = MAIN.replace("port: 3001", "port: 0");
+  const onAnyPort = DB.replace("port: 3001", "port: 0");
   const second = project.spawn(onAnyPort);
   assertEquals(await second.ended, 1);
   assertMatch(second.err.join("\n"), /another process has locked/);
@@ -113,6 +126,78 @@ Deno.test("an embedded node reports degraded, locks its directory, and keeps its
   const restarted = await project.start(onAnyPort);
   assertEquals(await project.visit(), 3);
   await stop(restarted, "SIGINT");
+  assertEquals([...logOf(app), ...logOf(restarted)], []);
+});
+
+for (const command of [RUN, SERVE]) {
+  Deno.test(`under deno ${command}, db.ts stops its node at the first signal, and logs nothing`, async () => {
+    await using project = new Project();
+    for (const [index, signal] of (["SIGINT", "SIGTERM"] as const).entries()) {
+      const app = await project.start(DB, command);
+      assertEquals(await project.visit(), index + 1);
+      await project.run(`deno task denamo backup --all backups/${signal}`);
+      await stop(app, signal);
+      assertEquals([logOf(app), app.out], [[], []]);
+    }
+  });
+}
+
+for (
+  const command of [
+    RUN.replace("-A", "-A --no-lock --watch=. --watch-exclude=data"),
+    SERVE.replace("-A", "-A --watch"),
+  ]
+) {
+  Deno.test(`under deno ${command}, the node restarts after an edit, and keeps its data`, async () => {
+    await using project = new Project();
+    const app = await project.start(DB, command);
+    assertEquals(await project.visit(), 1);
+    Deno.writeTextFileSync(`${project.folder}/main.ts`, `console.log("edited");`, { append: true });
+    await app.said(/edited/);
+    assertEquals(await until("the restarted application", () => project.visit()), 2);
+    await stop(app, "SIGINT");
+    assertEquals(app.err.filter((line) => line.includes("/data")), [], "the node's files cause no restart");
+    assertEquals(logOf(app), []);
+  });
+}
+
+Deno.test("an embedded node logs warnings to standard error, unless it has another level or LogTape", async () => {
+  await using project = new Project();
+  const logWith = async (options: string, more = "") => {
+    // The node believes that its machine has too little memory, so it warns while it starts.
+    const code = DB.replace(
+      `"data" } }`,
+      `"data" }, memoryBytes: 2 ** 30, ${options} }, undefined, { machineBytes: 2 ** 29 }`,
+    );
+    const app = await project.start(more + code);
+    await stop(app, "SIGTERM");
+    return { levels: new Set(logOf(app).map((line) => line.split(" ")[0])), out: app.out };
+  };
+  assertEquals((await logWith("")).levels, new Set(["WARN"]));
+  assertEquals((await logWith(`logLevel: "info",`)).levels, new Set(["WARN", "INFO"]));
+  assertEquals((await logWith(`logLevel: "silent",`)).levels, new Set());
+
+  const { levels, out } = await logWith(
+    "",
+    `import { configureSync } from "${import.meta.resolve("@logtape/logtape")}";
+    configureSync({
+      sinks: { out: ({ level }) => console.log(level) },
+      loggers: [{ category: "denamo", sinks: ["out"] }, { category: ["logtape", "meta"], sinks: [] }],
+    });`,
+  );
+  assertEquals([levels, new Set(out)], [new Set(), new Set(["warning", "info"])]);
+});
+
+Deno.test("an embedded node leaves the application's files in its data directory alone", async () => {
+  await using project = new Project();
+  const paths = ["snapshot/probe", "reserve", "reserve.tmp", "lock", "probe"]
+    .map((name) => `${project.folder}/data/${name}`);
+  Deno.mkdirSync(`${project.folder}/data/snapshot`, { recursive: true });
+  for (const path of paths) Deno.writeTextFileSync(path, "mine");
+  const app = await project.start();
+  await project.run(blockWith("denamo backup"));
+  await stop(app, "SIGTERM");
+  for (const path of paths) assertEquals(Deno.readTextFileSync(path), "mine", path);
 });
 
 Deno.test("an embedded node with a secret serves only the commands that know the secret", async () => {
@@ -120,7 +205,7 @@ Deno.test("an embedded node with a secret serves only the commands that know the
   const secret = newSecret();
   const option = `secrets: ["${secret}"]`;
   await project.start(
-    MAIN.replace("storage:", `${option}, $&`).replace("node.address", `$&, { ${option} }`),
+    DB.replace("storage:", `${option}, $&`).replace("node.address", `$&, { ${option} }`),
   );
   assertEquals(await project.visit(), 1);
   assertEquals(await project.run(`DENAMO_SECRET=${secret} deno task denamo get visits`), "1");
@@ -169,9 +254,12 @@ Deno.test("an embedded node is restored from a backup, grows to three servers, a
   await using client = await Client.connect(`127.0.0.1:${ports[1]}`, user);
   await until("a new leader for the counter", () => client.get("visits", { linearizable: true }));
   assertEquals(await Promise.all(keys.map(async (key) => (await client.get(key)).text())), keys);
-  await project.start(
-    MAIN.replace(/^import \{ Node .*\n/m, "")
-      .replace(/(^await using .*\n){2}/m, withPorts(blockWith("JSON.parse"))),
+  const app = await project.start(
+    DB.replace(/^import \{ Node .*\n/m, "").replace(
+      /(^.*\bnode\b.*\n){3}/m,
+      withPorts(blockWith("JSON.parse")),
+    ),
   );
   assertEquals(await project.visit(), 3);
+  await stop(app, "SIGTERM");
 });
