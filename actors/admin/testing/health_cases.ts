@@ -70,6 +70,13 @@ export const WELL: HealthInputs = {
 
 const LONE: Ring = createRing(seed);
 const LEAVING = { since: 1, joining: [], leaving: [B], gone: [], moves: [] };
+/** The third member has copied a partition, whose two former owners still count for its quorums. */
+const GROWN = {
+  ...LEAVING,
+  joining: [C],
+  leaving: [],
+  moves: [{ partition: 0, others: [0, 1], phase: "settling" as const }],
+};
 const NO_VOTE = {
   code: "no-vote",
   member: null,
@@ -133,6 +140,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   }],
   [["catching-up"], { uncompared: 3 }],
   [["data-lost", "under-replicated"], { ring: LONE, reach: new Map(), lossMarker: "/data/lost-data" }],
+  [["under-replicated"], { ring: { ...RING, change: GROWN } }],
   [["damaged"], { damagedFiles: 2 }],
   [["incomplete"], { incomplete: new Set([1, 2]) }],
   [["no-quorum", "member-down", "incomplete"], {
