@@ -278,7 +278,6 @@ export class Cleaner {
     this.#check();
     // Make the copies of the live records durable before the segment is removed.
     await this.#journal.sync();
-    this.#journal.checkAttached();
     this.#owner.closeSegment?.(oldest);
     await this.#journal.removeBefore(oldest + 1);
     this.#owner.forgetBefore?.(oldest + 1);

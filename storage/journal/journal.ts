@@ -179,6 +179,7 @@ export class Journal extends Writer {
     for (const [released, held] of this.#holds) if (held === number) await released;
     const { disk, directory, recordsRange } = this.#options;
     try {
+      this.checkAttached();
       if (recordsRange) {
         writeRange(disk, directory, this.oldest, this.written.number);
         await this.#syncDirectory();

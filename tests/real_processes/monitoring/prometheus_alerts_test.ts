@@ -118,6 +118,7 @@ const SYMPTOMS: readonly Case[] = [
   [{ denamo_disk_free_bytes: "300-2x40" }, { DenamoDiskFillsUp: "warning" }],
   [{ 'denamo_problems{code="disk-full"}': "1x40" }, { DenamoDiskFull: "critical" }],
   [{ 'denamo_problems{code="store-failing"}': "1x40" }, { DenamoStoreFailing: "critical" }],
+  [{ 'denamo_problems{code="data-lost"}': "1x40" }, { DenamoDataLost: "critical" }],
   [{ 'denamo_problems{code="poisoned"}': "1x40" }, { DenamoStoreFailing: "critical" }],
   [{ denamo_certificate_expiry_timestamp_seconds: "500000x40" }, { DenamoCertificateExpires: "critical" }],
   [{ denamo_hints_refused_total: "0+1x40" }, { DenamoHintsRefused: "warning" }],

@@ -6,7 +6,7 @@
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import type { Client } from "../../../net/client/client.ts";
-import { failureOf, nodeName, type Stage } from "../helpers/stage.ts";
+import { failureOf, nodeName, type Stage, statusOf } from "../helpers/stage.ts";
 import { onStageWithPast } from "../../sim/aged_cluster.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
@@ -177,7 +177,9 @@ Deno.test("with persist: true, a killed node has all its data as soon as it runs
     cluster.kill(2); // a power cut could damage the last record, and the node would ask the others first
     await cluster.start(2);
     assertEquals(await stateOf(stage, 2), "serving");
-    assertEquals(await answerOf(stage, client, 2, "k"), "found");
+    // The node answers once another member has confirmed its data directory, and fetches nothing.
+    await stage.until(async () => await answerOf(stage, client, 2, "k") === "found");
+    assertEquals((await statusOf(stage, 2)).copies.fetchedBytes, 0);
   }));
 
 Deno.test("FAULTS 36: a node with a full disk acknowledges no write until it has space, while the others serve", () =>
@@ -222,7 +224,7 @@ Deno.test("FAULTS 38: after a failed sync, a replica counts neither towards W no
     assertEquals(actors.find(({ name }) => name === "replica_store")!.restarts, 0);
     cluster.kill(2, { power: true });
     await cluster.start(2);
-    await until(async () => await stateOf(stage, 2) === "serving");
+    await until(async () => await answerOf(stage, client, 2, "k") === "found");
     assertEquals((await client.get("k", { r: 3 })).texts(), ["w"]);
     await client.put("k", "x", { w: 3, context: (await client.get("k")).context });
     assert(cluster.nodes.length === 3);

@@ -292,7 +292,10 @@ for (const engine of ENGINES) {
       const rest = without(await end(stage), store);
       for (const files of [new Map(rest).set(store, null), rest]) {
         disk.restore(files);
-        assertMatch(await tryStart(stage) ?? "", new RegExp(`${store} is missing or empty.*move data away`));
+        assertMatch(
+          await tryStart(stage) ?? "",
+          new RegExp(`${store} is missing or has no data files.*move data away`),
+        );
         assertEquals(parts(disk.snapshot(), store)[0], parts(files, store)[0]);
       }
       const { code, output } = await denamo(stage, "storage verify data");
