@@ -183,6 +183,7 @@ export class Journal extends Writer {
       if (recordsRange) {
         writeRange(disk, directory, this.oldest, this.written.number);
         await this.#syncDirectory();
+        this.checkAttached(); // the directory may have been replaced during the sync
       }
       await disk.removeInBackground(this.pathOf(number));
     } catch (error) {
