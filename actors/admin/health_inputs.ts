@@ -4,7 +4,7 @@ import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { DemotionReason } from "../dynamo/gossip/leader_priority.ts";
 import type { CollectionStatus } from "../messages/collector_protocol.ts";
 import type { PeerStatus } from "../messages/network_protocol.ts";
-import type { HeldHints } from "../messages/handoff_protocol.ts";
+import type { HintTarget } from "../messages/handoff_protocol.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { Refusal } from "../dynamo/ring/refusal.ts";
 import type { Ring } from "../dynamo/ring/ring.ts";
@@ -90,7 +90,7 @@ export interface HealthInputs {
   readonly incomplete: ReadonlySet<number>;
   /** How many partitions anti-entropy has yet to compare since this node was down or cut off. */
   readonly uncompared?: number;
-  readonly hints: readonly HeldHints[];
+  readonly hints: readonly HintTarget[];
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];
   readonly isPaused: boolean;
@@ -125,11 +125,4 @@ export function isShortOfSpace({ space, storeBytes, refusing }: HealthInputs): b
   if (refusing.store?.startsWith("full")) return true;
   if (space === null) return false;
   return space.freeBytes < Math.min(LOW_SHARE * space.totalBytes, Math.max(AMPLE_BYTES, storeBytes));
-}
-
-/**
- * Whether a disk is too full for redundant hints. The limit has a margin, so that the hints do not cause `disk-low`.
- */
-export function lacksRoomForHints(space: HealthInputs["space"]): boolean {
-  return space !== null && space.freeBytes < 4 / 3 * Math.min(LOW_SHARE * space.totalBytes, AMPLE_BYTES);
 }

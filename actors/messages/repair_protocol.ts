@@ -32,6 +32,8 @@ export type RepairStatus = {
    * The longest time since any partition was last compared with all its other owners; null if none was compared yet.
    */
   readonly oldestComparedMs: number | null;
+  /** For each member that has missed writes which this node coordinated: how many keys wait to be sent to it. */
+  readonly missedKeys: readonly { readonly address: string; readonly count: number }[];
   /** How often differences between two owners were repaired. Comparisons without a difference do not count. */
   readonly exchanges: number;
   /** Failed comparisons and exchanges: an owner did not respond, the ring changed, or something was damaged. */
@@ -44,6 +46,8 @@ export type RepairStatus = {
 export type AntiEntropyProtocol = {
   /** Compare all shared partitions with their other owners. Sent by the actor's own timer. */
   round: [Record<never, never>, void];
+  /** Send the members that are back the keys that they have missed. Sent by the actor's own timer. */
+  sendMissedKeys: [Record<never, never>, void];
   describe: [Record<never, never>, RepairStatus];
   partitions: [Record<never, never>, readonly PartitionHealth[]];
   /**

@@ -2,7 +2,7 @@
 
 import type { Log } from "../../storage/env/environment.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
-import { divideMemory, indexExtraBytes, recommendedMemoryMiB } from "./memory.ts";
+import { divideExtra, divideMemory, recommendedMemoryMiB } from "./memory.ts";
 
 export class IndexMemory {
   /** Null until the store has been opened. */
@@ -15,10 +15,11 @@ export class IndexMemory {
     this.#maxBytes = divideMemory(memoryBytes).tables;
   }
 
-  /** The `memory` setting, minus the part that is set aside for the indexes alone and that they do not need yet. */
+  /** The `memory` setting, minus the part of its second GiB that the indexes do not need yet, or never get. */
   get usableBytes(): number {
     const unusedBytes = Math.max(0, this.#maxBytes - this.#neededBytes);
-    return this.memoryBytes - Math.min(unusedBytes, indexExtraBytes(this.memoryBytes));
+    const extra = divideExtra(this.memoryBytes);
+    return this.memoryBytes - extra.missedKeys - Math.min(unusedBytes, extra.tables);
   }
 
   readonly onIndexLoaded = (neededBytes: number): void => {

@@ -4,6 +4,8 @@ import { Node } from "../../net/server/node.ts";
 import { openEngine } from "../../storage/open.ts";
 import { Simulation } from "../../storage/env/simulated/simulation.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import { putU32 } from "../../storage/util/bytes.ts";
+import { MissedKeys } from "../dynamo/recovery/missed_keys.ts";
 import {
   backfillConcurrency,
   dataMemory,
@@ -74,19 +76,31 @@ Deno.test("memory: a node opens its engines with the setting, and logs it; a sim
 
 Deno.test("memory: the indexes of 1 kB values fit as the manual says, and over 100 GB fit into the default", () => {
   // `storage/lsm/growth_test.ts` keeps the 6 bytes.
-  for (const [memoryMiB, values] of [[1024, 10e6], [1536, 60e6], [2048, 180e6]] as const) {
+  for (const [memoryMiB, values] of [[1024, 10e6], [1536, 60e6], [2048, 170e6]] as const) {
     assert(divideMemory(memoryMiB * MIB).tables >= 6 * values, `${memoryMiB}`);
   }
 });
 
-Deno.test("memory: only the indexes get the second 1024 MiB, and the rest is divided as if it followed the first", () => {
+Deno.test("memory: only the indexes and the missed keys get the second 1024 MiB, and the rest is divided as if it followed the first", () => {
   for (let memoryMiB = 1024; memoryMiB <= 3072; memoryMiB++) {
     const extraMiB = Math.min(1024, memoryMiB - 1024);
     const base = divideMemory(1024 * MIB);
     const shares = divideMemory(memoryMiB * MIB);
-    if (memoryMiB <= 2048) assertEquals(shares, { ...base, tables: base.tables + extraMiB * MIB });
+    const tenth = Math.floor(extraMiB * MIB / 10);
+    const grown = { tables: base.tables + extraMiB * MIB - tenth, missedKeys: base.missedKeys + tenth };
+    if (memoryMiB <= 2048) assertEquals(shares, { ...base, ...grown });
     assertEquals(shares.requests, Math.floor((memoryMiB - extraMiB) * MIB * 24 / 100));
   }
+});
+
+Deno.test("memory: with 2048 MiB, the list of missed keys holds a million keys of 40 bytes", () => {
+  const missedKeys = new MissedKeys(divideMemory(2048 * MIB).missedKeys);
+  const key = new Uint8Array(40);
+  for (let n = 0; n < 1_000_000; n++) {
+    putU32(key, 0, n);
+    missedKeys.add("away", n % 256, key);
+  }
+  assertEquals(missedKeys.counts(), [{ node: "away", count: 1_000_000 }]);
 });
 
 Deno.test("memory: up to 1024 MiB, the requests get 24%, and the indexes a tenth of what is left", () => {

@@ -21,6 +21,8 @@ export type Tuning =
   & {
     /** Caps how many calls admission control lets run at once. Without it, only the adaptive limit applies. */
     readonly admittedCalls?: number;
+    /** The memory for the list of missed keys. With 0, anti-entropy must search for every missed write. */
+    readonly missedKeysBytes?: number;
     /** The size of the memory budget for the requests of clients. */
     readonly requestsBytes?: number;
     /**

@@ -5,6 +5,7 @@ import type { ActorSpec } from "../runtime/actor.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { oneForOne, playOthers, stage } from "../runtime/testing/stage.ts";
 import { DIGEST_BYTES } from "../dynamo/merkle/digest.ts";
+import { MissedKeys } from "../dynamo/recovery/missed_keys.ts";
 import { antiEntropy, choosePartners } from "./anti_entropy.ts";
 import * as exchangeModule from "./exchange.ts";
 import { substitute, testWithSubstitutes } from "../../storage/util/testing/substitute.ts";
@@ -76,6 +77,8 @@ async function begin(ring = PAIRS) {
     node: A,
     ring: () => world.ring,
     peers: { answers: () => false }, // so that no member is asked for its hints
+    missedKeys: new MissedKeys(0),
+    addresses: { of: ({ address }) => address },
     budget: {
       async spend(sizeBytes) {
         done.push(`pay ${sizeBytes}`);
@@ -130,7 +133,7 @@ testWithSubstitutes(
     assertEquals([first, second, third], [oldestComparedMs, oldestComparedMs, null]);
     assertEquals(oldestComparedMs! > 0 && oldestComparedMs! < ROUND_MS, true);
     const figures = { exchanges: 1, failures: 0, keysRepaired: 2, bytesExchanged: 100 + 3 * DIGEST_BYTES };
-    assertEquals(rest, { partitions: 3, unknown: 1, ...figures });
+    assertEquals(rest, { partitions: 3, unknown: 1, missedKeys: [], ...figures });
     const logged = () => lines.filter((line) => line.includes("an anti-entropy exchange has ended")).length;
     assertEquals(logged(), 1);
     world.differing = [1, 2];

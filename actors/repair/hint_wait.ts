@@ -1,8 +1,8 @@
 /**
- * Makes anti-entropy wait for hinted handoff, which repairs a missed write without searching for it.
+ * Makes anti-entropy wait for hints and for the lists of missed keys, which repair a write without searching for it.
  *
- * Hints may also be stuck, for example if their holder is paused, and a flapping link can replace them as fast as they
- * are delivered. So the wait lasts only while their number keeps falling, and never longer than {@link MAX_WAIT_MS}.
+ * Their delivery may be stuck, for example if their holder is paused, and a flapping link can add keys as fast as they
+ * are delivered. So the wait lasts only while their number keeps reaching new lows.
  */
 
 import { ifExpected } from "../../storage/util/expected.ts";
@@ -18,17 +18,14 @@ export interface HintWaitOptions {
   readonly peers: Pick<PeerView, "answers">;
 }
 
-/** Anti-entropy stops waiting for hints whose number has not fallen for this long. */
+/** Anti-entropy stops waiting for hints and missed keys whose number has not fallen for this long. */
 export const STALLED_MS = 10_000;
-/** Anti-entropy stops waiting for hints after this long, even if their delivery is still progressing. */
-export const MAX_WAIT_MS = 300_000;
 /** The members are asked for their hints at most once in this interval. */
 const FRESH_MS = 1_000;
 const ASK = { timeoutMs: 1_000 };
 
 /** One wait for hints. `count` is their lowest number so far, which was first seen at `progressAt`. */
 interface Wait {
-  readonly since: number;
   readonly count: number;
   readonly progressAt: number;
 }
@@ -46,11 +43,11 @@ export class HintWait {
           context.ref({ node: id, actor: "hint_store" }).ask("countHints", {}, ASK).catch(ifExpected(null))
         ),
       );
-      return answers.flatMap((answer) => answer?.targets ?? []);
+      return answers.flatMap((answer) => [...answer?.targets ?? [], ...answer?.missedKeys ?? []]);
     });
   }
 
-  /** Whether an exchange with `owner` should wait, because hints for that owner or for this node are on their way. */
+  /** Whether an exchange with `owner` should wait, because keys for that owner or for this node are on their way. */
   async mustWait(comparison: object, owner: NodeId): Promise<boolean> {
     const hints = (await this.#listHints()).filter(({ node }) =>
       node === owner || node === this.options.node
@@ -58,10 +55,10 @@ export class HintWait {
     const count = hints.reduce((sum, { count }) => sum + count, 0);
     if (count === 0) return false;
     const now = this.context.environment.clock.now();
-    let wait = this.#waits.get(comparison) ?? { since: now, count, progressAt: now };
-    if (count < wait.count) wait = { ...wait, count, progressAt: now };
+    let wait = this.#waits.get(comparison) ?? { count, progressAt: now };
+    if (count < wait.count) wait = { count, progressAt: now };
     this.#waits.set(comparison, wait);
-    return now < wait.progressAt + STALLED_MS && now < wait.since + MAX_WAIT_MS;
+    return now < wait.progressAt + STALLED_MS;
   }
 
   /** Called when a comparison finds no exchange due. The next outage then begins a new wait. */

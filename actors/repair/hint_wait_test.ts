@@ -2,19 +2,19 @@ import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { OWNERS, RING } from "../coordinator/testing/operation_stage.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { HintWait, MAX_WAIT_MS, STALLED_MS } from "./hint_wait.ts";
+import { HintWait, STALLED_MS } from "./hint_wait.ts";
 
 const [SELF, OWNER, HOLDER] = OWNERS;
 const ROUND_MS = 2_000;
 
 /** `countAt` gives the number of hints that `HOLDER` has for `target`, by the time since the test began. */
-function begin(target: NodeId, countAt: (nowMs: number) => number) {
+function begin(target: NodeId, countAt: (nowMs: number) => number, field = "targets") {
   let nowMs = 0;
   const context = {
     environment: { clock: { now: () => nowMs } },
     ref: ({ node }: { node: NodeId }) => ({
       ask: () =>
-        Promise.resolve({ targets: node === HOLDER ? [{ node: target, count: countAt(nowMs) }] : [] }),
+        Promise.resolve({ [field]: node === HOLDER ? [{ node: target, count: countAt(nowMs) }] : [] }),
     }),
   } as unknown as NodeContext;
   const wait = new HintWait({ node: SELF, ring: () => RING, peers: { answers: () => true } }, context);
@@ -37,13 +37,15 @@ const CASES: readonly [hints: string, target: NodeId, countAt: (nowMs: number) =
     ["are stuck", SELF, () => 100, STALLED_MS],
     ["get stuck halfway", SELF, (nowMs) => Math.max(30_000, 60_000 - nowMs), 30_000 + STALLED_MS],
     ["are replaced as fast as they are delivered", SELF, (nowMs) => 1 + nowMs % 6_000, STALLED_MS],
-    ["trickle for a day", SELF, (nowMs) => 86_400_000 - nowMs, MAX_WAIT_MS],
+    ["are delivered over an hour", SELF, (nowMs) => Math.max(0, 3_600_000 - nowMs), 3_600_000],
   ];
 
-for (const [hints, target, countAt, waitMs] of CASES) {
-  Deno.test(`hint wait: if the hints ${hints}, anti-entropy waits ${waitMs / 1_000} s`, async () => {
-    assertEquals(await begin(target, countAt).measureWaitMs(), waitMs);
-  });
+for (const [kind, field] of [["hints", "targets"], ["missed keys", "missedKeys"]]) {
+  for (const [hints, target, countAt, waitMs] of CASES) {
+    Deno.test(`hint wait: if the ${kind} ${hints}, anti-entropy waits ${waitMs / 1_000} s`, async () => {
+      assertEquals(await begin(target, countAt, field).measureWaitMs(), waitMs);
+    });
+  }
 }
 
 Deno.test("hint wait: stuck hints delay the exchanges once, and again only after the replicas were equal", async () => {

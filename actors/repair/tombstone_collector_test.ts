@@ -124,7 +124,7 @@ async function begin(
     const hints: ActorSpec<Pick<HintStoreProtocol, "close" | "countHints">> = {
       name: "hint_store",
       start: () => ({
-        countHints: () => ({ epoch: 1, count: Number(member.hasOldHints) }),
+        countHints: () => ({ epoch: 1, count: Number(member.hasOldHints), targets: [], missedKeys: [] }),
         close: async ({ round }) => ({ isClosed: !member.hasOldHints && await gcRounds.close(round) }),
       }),
     };

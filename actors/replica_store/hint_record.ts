@@ -3,8 +3,6 @@
  *
  *     version u8   target (16)   partition u16   gcRound u64   object (the rest; actors/dynamo/object/codec.ts)
  *
- * The version is 2, or 3 if the hint is redundant: it was never acknowledged, so no quorum has counted it.
- *
  * The key of the record is the key of the object. It may already have the maximum length, so the target cannot be added
  * to it. Instead, the hints for each target have a partition of the engine for themselves, which is called a slot. The
  * `partition` in the record is the one that the object belongs to in the ring.
@@ -19,7 +17,6 @@ import type { GcTagged } from "../messages/store_protocol.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 
 const VERSION = 2;
-const REDUNDANT_VERSION = 3;
 const ID_BYTES = 16;
 const PARTITION_AT = 1 + ID_BYTES;
 const GC_ROUND_AT = PARTITION_AT + 2;
@@ -30,13 +27,11 @@ export interface HintRecord extends GcTagged {
   readonly partition: number;
   /** The hinted object. `decodeHint` does not copy it, so it shares its memory with the record. */
   readonly object: EncodedObject;
-  /** True if the hint only duplicates what quorums have stored. Backups and leaving members do not wait for it. */
-  readonly isRedundant?: boolean | undefined;
 }
 
-export function encodeHint({ target, partition, gcRound, object, isRedundant }: HintRecord): Uint8Array {
+export function encodeHint({ target, partition, gcRound, object }: HintRecord): Uint8Array {
   const bytes = new Uint8Array(HEADER_BYTES + object.length);
-  bytes[0] = isRedundant ? REDUNDANT_VERSION : VERSION;
+  bytes[0] = VERSION;
   bytes.set(fromHex(target)!, 1);
   putU64(bytes, putU16(bytes, PARTITION_AT, partition), gcRound);
   bytes.set(object, HEADER_BYTES);
@@ -45,14 +40,11 @@ export function encodeHint({ target, partition, gcRound, object, isRedundant }: 
 
 /** Returns null if the bytes are not a hint. */
 export function decodeHint(bytes: Uint8Array): HintRecord | null {
-  const isRedundant = bytes[0] === REDUNDANT_VERSION;
-  const isKnownVersion = isRedundant || bytes[0] === VERSION;
-  if (bytes.length < HEADER_BYTES || !isKnownVersion) return null;
+  if (bytes.length < HEADER_BYTES || bytes[0] !== VERSION) return null;
   return {
     target: toHex(bytes.subarray(1, PARTITION_AT)),
     partition: u16At(bytes, PARTITION_AT),
     gcRound: u64At(bytes, GC_ROUND_AT),
     object: bytes.subarray(HEADER_BYTES),
-    ...isRedundant && { isRedundant },
   };
 }

@@ -5,7 +5,7 @@ import { openMemoryEngine } from "../../storage/memory/engine.ts";
 import { withChanges } from "../../net/test_cluster/instruments/with_changes.ts";
 import { GcRounds, type GcRoundsOptions, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import type { VersionAnswer } from "../messages/store_protocol.ts";
-import { type Keep, NO_REPLY, type ReplicaRead } from "../messages/key_requests.ts";
+import type { Keep, ReplicaRead } from "../messages/key_requests.ts";
 import type { ReadAnswer, WriteAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 import { decodeObject, encodeObject } from "../dynamo/object/codec.ts";
@@ -254,48 +254,17 @@ Deno.test("hint store: a hint that arrives twice is stored once, and acknowledge
   await stop();
 });
 
-const UNASKED = { correlationId: NO_REPLY };
-
-Deno.test("hint store: hints that ask for no reply are redundant, until a hint for their target is acknowledged", async () => {
-  for (const acknowledged of [objectOf(1, 1), objectOf(1, 2)]) {
-    const { ref, keep, heard, page, discard, describe, stop } = await begin();
-    const countNeeded = async () => (await ref.ask("countHints", {}, ASK)).count;
-    keep(objectOf(1, 1), 0, UNASKED);
-    assertEquals([await countNeeded(), (await describe()).count, heard], [0, 1, []]);
-    keep(acknowledged);
-    keep(objectOf(1, 1), 0, { ...UNASKED, key: encodeUtf8("other") });
-    assertEquals([await countNeeded(), (await describe()).targets[0]!.isRedundant], [2, undefined]);
-    discard(await page(), false);
-    await describe();
-    await macrotask();
-    keep(objectOf(1, 3), 0, UNASKED);
-    assertEquals([await countNeeded(), (await describe()).targets[0]!.isRedundant], [0, true]);
-    await stop();
-  }
-});
-
-Deno.test("hint store: after a restart, it still knows whether a hint was ever acknowledged", async () => {
-  for (const asked of [[UNASKED], [UNASKED, UNASKED], [{}], [UNASKED, {}], [{}, UNASKED]]) {
-    for (const step of [0, 1]) {
-      const engine = withChanges(await newEngine(), { close: () => Promise.resolve() });
-      const before = await begin(on(engine));
-      asked.forEach((more, index) => before.keep(objectOf(1, 1 + step * index), 0, more));
-      await before.describe();
-      await before.stop();
-      const { ref, stop } = await begin(on(engine));
-      const needed = asked.every((more) => more === UNASKED) ? 0 : 1;
-      assertEquals((await ref.ask("countHints", {}, ASK)).count, needed);
-      await stop();
-    }
-  }
-});
-
 Deno.test("hint store: it blocks a garbage collection of tombstones while it holds hints that predate that collection", async () => {
   const { ref, keep, page, discard, describe, stop } = await begin();
   keep(objectOf(1, 1));
   assertEquals(await ref.ask("targets", {}, ASK), [AWAY]);
   const targets = [{ node: AWAY, count: 1 }];
-  assertEquals(await ref.ask("countHints", {}, ASK), { epoch: RING.epoch, count: 1, targets });
+  assertEquals(await ref.ask("countHints", {}, ASK), {
+    epoch: RING.epoch,
+    count: 1,
+    targets,
+    missedKeys: [],
+  });
   assertEquals(await ref.ask("close", { round: 5 }, ASK), { isClosed: false }, "an older hint is kept");
   discard(await page(), true);
   const { count, delivered, outdated } = await describe();

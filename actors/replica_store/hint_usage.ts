@@ -5,7 +5,7 @@
 
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import type { HeldHints } from "../messages/handoff_protocol.ts";
+import type { HintTarget } from "../messages/handoff_protocol.ts";
 
 /** The space that hints use now, and the bytes that storing a hint would add (negative if it shrinks). */
 export interface Room {
@@ -28,8 +28,6 @@ interface TargetUsage {
   readonly slot: number;
   count: number;
   bytes: number;
-  /** True until a hint that is not redundant is added. */
-  isRedundant: boolean;
 }
 
 export class HintUsage {
@@ -53,13 +51,12 @@ export class HintUsage {
   }
 
   /** Adds to the number and bytes of the hints for a target. `count` and `bytes` are negative if hints were removed. */
-  add(target: NodeId, slot: number, count: number, bytes: number, isRedundant = false): void {
+  add(target: NodeId, slot: number, count: number, bytes: number): void {
     let entry = this.#entries.find((entry) => entry.target === target && entry.slot === slot);
     if (entry === undefined) {
-      entry = { target, slot, count: 0, bytes: 0, isRedundant };
+      entry = { target, slot, count: 0, bytes: 0 };
       this.#entries.push(entry);
     }
-    if (count >= 0) entry.isRedundant &&= isRedundant;
     entry.count += count;
     entry.bytes += bytes;
     this.count += count;
@@ -75,12 +72,11 @@ export class HintUsage {
     return this.#entries.reduce((sum, entry) => entry.target === target ? sum + entry.bytes : sum, 0);
   }
 
-  targets(): HeldHints[] {
+  targets(): HintTarget[] {
     return [...Map.groupBy(this.#entries, ({ target }) => target)].map(([node, entries]) => ({
       node,
       count: entries.reduce((sum, { count }) => sum + count, 0),
       bytes: this.bytesOf(node),
-      ...entries.every(({ isRedundant }) => isRedundant) && { isRedundant: true },
     }));
   }
 }

@@ -39,7 +39,7 @@ export class KeptHints {
       for await (const { slot, entries } of this.#pages()) {
         for (const { key, record } of entries) {
           const hint = decodeHint(record);
-          if (hint !== null) usage.add(hint.target, slot, 1, key.length + record.length, hint.isRedundant);
+          if (hint !== null) usage.add(hint.target, slot, 1, key.length + record.length);
         }
       }
       this.usage = usage;

@@ -347,6 +347,9 @@ export class Trees {
     };
   }
 
+  /**
+   * Reads objects, and skips absent and damaged ones. Stops before an unreadable key, and fails if that is the first.
+   */
   objects(partition: number, keys: readonly Uint8Array[], gcRound: number, maxBytes = PAGE_BYTES): Objects {
     const { records } = this.parts;
     records.require(partition, keys, maxBytes);
@@ -356,7 +359,7 @@ export class Trees {
     for (; done < keys.length && sizeBytes < maxBytes; done++) {
       const key = keys[done]!;
       const object = records.read(partition, key);
-      if (typeof object === "string") return NO_OBJECTS;
+      if (typeof object === "string") return done === 0 ? NO_OBJECTS : { ok: true, entries, done, gcRound };
       if (object === null || records.decode(object) === null) continue;
       entries.push({ key, object });
       sizeBytes += object.length;

@@ -120,6 +120,7 @@ export const STATUS: NodeStatus = {
     waitedFor: ["3".repeat(32)],
   },
   repair: {
+    missedKeys: [],
     partitions: 256,
     unknown: 1,
     oldestComparedMs: 61_000,

@@ -181,6 +181,10 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     denamo_hints_taken_total: ["Hints accepted by this node.", hints.taken],
     denamo_hints_delivered_total: ["Hints that were delivered.", hints.delivered],
     denamo_hints_refused_total: ["Hints rejected for lack of space.", hints.refused],
+    denamo_missed_keys: [
+      "Keys whose writes a member has missed, and that this node will send it.",
+      labelled(["peer"], repair.missedKeys.map(({ address, count }) => [address, count])),
+    ],
     denamo_repair_exchanges_total: [
       "Anti-entropy exchanges with other replicas that found differences.",
       repair.exchanges,

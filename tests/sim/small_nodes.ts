@@ -90,7 +90,8 @@ export type ClusterInternals = NodeInternals | ((index: number) => NodeInternals
  * Returns the internal options of each node in a plan, merged with `internals`, through which a test can plant bugs.
  */
 export function smallNodes(
-  { faults, hintBytes, limits, reads, timeoutMs, pageKeys = Infinity, isWatched = false }: Plan,
+  { faults, hintBytes, missedKeysBytes, limits, reads, timeoutMs, pageKeys = Infinity, isWatched = false }:
+    Plan,
   internals: ClusterInternals = {},
   { onStore, onHintActor, onCreated, watch }: Witness,
 ): (index: number) => NodeInternals {
@@ -126,6 +127,7 @@ export function smallNodes(
         ...(pageKeys < Infinity &&
           { exchangeSizes: SMALL_EXCHANGE, leafKeys: SMALL_LEAF_KEYS, gcListBytes: SMALL_LIST_BYTES }),
         ...(hintBytes > 0 && { hintBytes }),
+        ...(missedKeysBytes !== undefined && { missedKeysBytes }),
         ...limits,
         ...own.tuning,
       },

@@ -155,15 +155,6 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     reach: new Map([[B, "down"], [C, "alive"]]),
     ring: { ...RING, change: LEAVING },
   }],
-  [["member-down"], {
-    hints: [{ node: B, count: 9, bytes: 90, isRedundant: true }, {
-      node: C,
-      count: 9,
-      bytes: mebibytes(256),
-      isRedundant: true,
-    }],
-    reach: new Map([[B, "alive"], [C, "down"]]),
-  }],
   [["member-down", "hints-full"], {
     hints: [{ node: C, count: 9, bytes: mebibytes(250) }],
     reach: new Map([[B, "alive"], [C, "down"]]),

@@ -2,7 +2,7 @@ import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { PEER_TIMEOUT_MS, PROBE_MS } from "../../calls/timeouts.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { KeyCall } from "../../messages/coordinator_protocol.ts";
-import { type Keep, NO_REPLY } from "../../messages/key_requests.ts";
+import type { Keep } from "../../messages/key_requests.ts";
 import { operationStage, OWNERS, ringOf } from "../testing/operation_stage.ts";
 import { Replication } from "./replication.ts";
 
@@ -19,7 +19,7 @@ function silentFor(silentMs: number): (stage: Stage) => void {
 }
 
 /** What has happened to the third owner before the write, and whether it gets a hint. */
-const CASES: readonly [state: string, prepare: (stage: Stage) => unknown, isHinted: boolean][] = [
+const CASES: readonly [state: string, prepare: (stage: Stage) => unknown, isAbsent: boolean][] = [
   ["is healthy", () => {}, false],
   ["has just been probed", silentFor(PROBE_MS), false],
   ["has been silent for almost a second", silentFor(PEER_TIMEOUT_MS - 1), false],
@@ -29,12 +29,12 @@ const CASES: readonly [state: string, prepare: (stage: Stage) => unknown, isHint
   ["answers, but has a full queue", ({ fullQueues }) => fullQueues.push(THIRD), true],
 ];
 
-/** Replicates a write that the first two owners acknowledge. Returns its hints from before and after the quorum. */
+/** Replicates a write that the first two owners acknowledge. Returns the targets of its hints and missed keys. */
 function replicate(fallbacks: readonly NodeId[], prepare: (stage: Stage) => unknown) {
-  const hints: (Keep & { readonly keeper: NodeId })[] = [];
+  const hints: Keep[] = [];
   const fullQueues: NodeId[] = [];
   const stage = operationStage(SELF, ringOf(OWNERS, fallbacks), (kind, { node }, body) => {
-    if (kind === "keep") hints.push({ ...body as Keep, keeper: node });
+    if (kind === "keep") hints.push(body as Keep);
     return !fullQueues.includes(node);
   });
   prepare({ ...stage, fullQueues });
@@ -43,24 +43,20 @@ function replicate(fallbacks: readonly NodeId[], prepare: (stage: Stage) => unkn
   const replication = new Replication(stage.messenger, call, 1, { kind: "sloppy", needed: 2 }, version);
   replication.onAnswer(SELF, { ok: true });
   assertEquals(replication.conclude(), null);
-  const early = hints.splice(0);
+  assertEquals(stage.missedKeys.counts(), []);
   replication.onAnswer(SECOND, { ok: true });
   assertEquals([replication.conclude(), replication.quorum.isSloppy], ["enough", false]);
-  return { early, late: hints };
+  return {
+    hinted: hints.map(({ target }) => target),
+    listed: stage.missedKeys.counts().map(({ node }) => node),
+  };
 }
 
-for (const [state, prepare, isHinted] of CASES) {
-  Deno.test(`replication: an owner that ${state} gets ${isHinted ? "one hint" : "no hint"}`, () => {
-    const alone = replicate([], prepare);
-    assertEquals(alone.early, []);
-    assertEquals(
-      alone.late.map(({ keeper, target, correlationId }) => [keeper, target, correlationId]),
-      isHinted ? [[SELF, THIRD, NO_REPLY]] : [],
-    );
-    const { early, late } = replicate([FALLBACK], prepare);
-    assertEquals(
-      [...early, ...late].map(({ keeper, target }) => [keeper, target]),
-      isHinted ? [[FALLBACK, THIRD]] : [],
-    );
+for (const [state, prepare, isAbsent] of CASES) {
+  Deno.test(`replication: an owner that ${state} gets ${isAbsent ? "a hint or a missed key" : "neither"}`, () => {
+    const expected = isAbsent ? [THIRD] : [];
+    assertEquals(replicate([], prepare), { hinted: [], listed: expected });
+    const { hinted, listed } = replicate([FALLBACK], prepare);
+    assertEquals([...hinted, ...listed], expected);
   });
 }

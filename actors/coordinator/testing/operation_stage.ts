@@ -10,6 +10,7 @@ import type { CoordinatorProtocol } from "../../messages/coordinator_protocol.ts
 import type { NodeContext } from "../../messages/directory.ts";
 import type { Address } from "../../runtime/messages.ts";
 import { fake } from "../../runtime/testing/fake.ts";
+import { MissedKeys } from "../../dynamo/recovery/missed_keys.ts";
 import { machinesOf } from "../../dynamo/ring/machines.ts";
 import { Messenger } from "../common/messenger.ts";
 import { Operations } from "../common/operation.ts";
@@ -52,11 +53,12 @@ export function operationStage(self: NodeId = OWNERS[0], ring: Ring = RING, send
     }),
   } as unknown as NodeContext<CoordinatorProtocol>;
   const peers = new PeerTable(self, { now: () => time.now });
-  const messenger = new Messenger(peers, context, ring, machinesOf);
+  const missedKeys = new MissedKeys(Infinity);
+  const messenger = new Messenger(peers, context, ring, machinesOf, missedKeys);
   const operations = new Operations(messenger);
   const tickAt = (nowMs: number) => {
     time.now = nowMs;
     operations.onTick();
   };
-  return { time, peers, messenger, operations, tickAt };
+  return { time, peers, messenger, missedKeys, operations, tickAt };
 }

@@ -14,6 +14,7 @@ export function testOptions(self: NodeId, clock: Pick<Clock, "now">): Coordinato
     isDiskSlow: () => false,
     quorum: { r: 2, w: 2, sloppy: false },
     machinesOf,
+    missedKeys: { add: () => {} },
     wallMs: () => null,
     onReach: () => {},
     gcRounds: { sealed: 0 },

@@ -137,11 +137,6 @@ export function hintHoldersOf(ring: Ring, partition: number): NodeId[] {
     .map(({ id }) => id);
 }
 
-/** Whether the ring has more than N members that may get new hints. Otherwise the owners keep the hints themselves. */
-export function hasFallbacks(ring: Ring): boolean {
-  return ring.members.filter(({ id }) => isStaying(ring, id)).length > ring.n;
-}
-
 /** The members that may get new hints for a partition. Members that join or leave get none: they may soon be gone. */
 export function fallbacksOf(ring: Ring, partition: number): NodeId[] {
   return hintHoldersOf(ring, partition).filter((id) => isStaying(ring, id));

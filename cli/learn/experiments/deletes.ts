@@ -8,7 +8,7 @@ import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts"
  * Both clusters look for old tombstones often, so that the experiment is short. They have no room for hints, as after a
  * long outage, because a hint would deliver the tombstone.
  */
-const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000, hintBytes: 0 } };
+const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000, missedKeysBytes: 0 } };
 
 /** The naive solution: remove tombstones after a fixed time, even if an owner has not seen them. */
 function collectByAge(): void {

@@ -36,7 +36,7 @@ export const repair = experiment({
       [{ title: "no repair", ...NO_REPAIR }, {
         title: settings.without ? `denamo without ${settings.without}` : "denamo",
         ...without(settings.without),
-        internals: { tuning: { hintBytes: 0 } },
+        internals: { tuning: { missedKeysBytes: 0 } },
       }],
       async (lab) => {
         lab.namesKeys = true;

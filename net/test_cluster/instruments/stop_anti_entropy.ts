@@ -5,10 +5,10 @@ import { AntiEntropy } from "../../../actors/repair/anti_entropy.ts";
 import { replaceMethod } from "./methods.ts";
 
 /**
- * Disables anti-entropy on all nodes in this process, until `restoreMethods` is called. Unless `leavesHints` is true,
- * writes also leave no hints after they have met their quorum, because those hints do part of anti-entropy's work.
+ * Disables anti-entropy on all nodes in this process, until `restoreMethods` is called. Unless `sendsMissedKeys` is
+ * true, the nodes also note no missed keys, because sending them does part of anti-entropy's work.
  */
-export function stopAntiEntropy({ leavesHints = false } = {}): void {
+export function stopAntiEntropy({ sendsMissedKeys = false } = {}): void {
   replaceMethod(AntiEntropy.prototype, "pairs", () => () => []);
-  if (!leavesHints) replaceMethod(WriteQuorum.prototype, "skipped", () => () => []);
+  if (!sendsMissedKeys) replaceMethod(WriteQuorum.prototype, "skipped", () => () => []);
 }

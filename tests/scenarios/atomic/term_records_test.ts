@@ -263,7 +263,7 @@ Deno.test("no client can read or write a term, and a key with the same bytes is 
     assertEquals(stage.termsAt(0), before);
   }));
 
-Deno.test("a term leaves only a redundant hint, and an owner that was away gets the term", () =>
+Deno.test("a term leaves no hint, and an owner that was away gets the term", () =>
   withTerms({ nodes: 5 }, async (stage) => {
     const { cluster, termsAt, until } = stage;
     await using client = await cluster.connect({ to: [0] });
@@ -278,7 +278,7 @@ Deno.test("a term leaves only a redundant hint, and an owner that was away gets 
     for (let index = 0; index < 5; index++) {
       if (index === away) continue;
       const { targets } = (await statusOf(stage, index)).hints;
-      assertEquals(targets.filter(({ isRedundant }) => !isRedundant), []);
+      assertEquals(targets, []);
     }
     await cluster.start(away!);
     await until(() => termsAt(away!)[0] === termsAt(leader!)[0]);

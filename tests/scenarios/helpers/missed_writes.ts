@@ -95,14 +95,14 @@ async function fill(stage: FilledStage, { keys, partitions }: StoreOptions): Pro
   await untilCaughtUp(stage);
 }
 
-/** Waits until no hint is left, and every node has compared all its partitions since this call. */
+/** Waits until no hint or missed key is left, and every node has compared all its partitions since this call. */
 export async function untilCaughtUp(stage: FilledStage): Promise<void> {
   const begunMs = stage.world.now();
   for (const index of stage.all) {
     await stage.until(async () => {
       const { repair, store, hints } = await statusOf(stage, index);
       const isCompared = (repair.oldestComparedMs ?? Infinity) < stage.world.now() - begunMs;
-      return isCompared && repair.unknown + store.incomplete + hints.count === 0;
+      return isCompared && repair.unknown + store.incomplete + hints.count + repair.missedKeys.length === 0;
     });
   }
 }

@@ -12,7 +12,7 @@ import { substitute, testWithSubstitutes } from "../../../storage/util/testing/s
 
 const NODES = [0, 1, 2];
 /** Hints would repair most differences before anti-entropy finds them. */
-const WITHOUT_HINTS = { nodes: 3, internals: { tuning: { hintBytes: 0 } } };
+const WITHOUT_MISSED_KEYS = { nodes: 3, internals: { tuning: { missedKeysBytes: 0 } } };
 
 async function statusOf({ cluster }: Stage, index: number): Promise<NodeStatus> {
   const client = await cluster.connect({ to: [index] });
@@ -38,7 +38,7 @@ async function isEqual(stage: Stage): Promise<boolean> {
 }
 
 Deno.test("anti-entropy: a node that was away receives the writes that it missed, without any reads", () =>
-  onStage(WITHOUT_HINTS, async (stage) => {
+  onStage(WITHOUT_MISSED_KEYS, async (stage) => {
     const { cluster, until } = stage;
     const client = await cluster.connect({ to: [0] });
     for (let n = 0; n < 50; n++) await client.put(`k${n}`, "v", { w: 3 });
@@ -55,7 +55,7 @@ Deno.test("anti-entropy: a node that was away receives the writes that it missed
   }));
 
 Deno.test("anti-entropy: nodes that took different writes during a network partition become equal afterwards", () =>
-  onStage(WITHOUT_HINTS, async (stage) => {
+  onStage(WITHOUT_MISSED_KEYS, async (stage) => {
     const { cluster, world, until } = stage;
     const clients = await Promise.all(NODES.map((index) => cluster.connect({ to: [index] })));
     for (const index of NODES) world.network.partition([nodeName(index)], others(3, index).map(nodeName));
@@ -69,7 +69,7 @@ Deno.test("anti-entropy: nodes that took different writes during a network parti
   }));
 
 Deno.test("FAULTS 61: a node that was away while a key was deleted does not bring the value back", () =>
-  onStage(WITHOUT_HINTS, async ({ cluster, sleep, until }) => {
+  onStage(WITHOUT_MISSED_KEYS, async ({ cluster, sleep, until }) => {
     const client = await cluster.connect({ to: [0, 1] });
     await client.put("gone", "v", { w: 3 });
     await client.put("kept", "v", { w: 3 });
@@ -88,7 +88,7 @@ Deno.test("FAULTS 61: a node that was away while a key was deleted does not brin
   }));
 
 Deno.test("FAULTS 62: if hash trees are compared during writes, nothing fails, and replicas become equal", () =>
-  onStage(WITHOUT_HINTS, async (stage) => {
+  onStage(WITHOUT_MISSED_KEYS, async (stage) => {
     const { cluster, sleep, until } = stage;
     const clients = await Promise.all(NODES.map((index) => cluster.connect({ to: [index] })));
     const counts = new Map<string, number>();
@@ -115,7 +115,7 @@ Deno.test("FAULTS 62: if hash trees are compared during writes, nothing fails, a
 /** The age that a node reports for its oldest successful comparison, 20 s after another owner was killed. */
 async function ageWhileApart(): Promise<number | null> {
   let oldest: number | null = null;
-  await onStage(WITHOUT_HINTS, async (stage) => {
+  await onStage(WITHOUT_MISSED_KEYS, async (stage) => {
     const { cluster, sleep, until } = stage;
     await until(async () => (await statusOf(stage, 0)).repair.unknown === 0);
     cluster.kill(2);

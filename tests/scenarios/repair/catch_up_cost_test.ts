@@ -80,14 +80,14 @@ for (const nodes of [3, 5]) {
 }
 
 testWithSubstitutes(
-  "planted bug: owners keep no hints, and the cost of catching up grows with the store",
+  "planted bug: owners note no missed keys, and the cost of catching up grows with the store",
   () => {
     substituteMethod(WriteQuorum.prototype, "skipped", () => () => []);
     return assertRejects(() => assertCostFollowsWrites(3), Error, "the cost grows");
   },
 );
 
-/** Lets the delivery of hints take many rounds of anti-entropy, which must leave the missed writes to the hints. */
+/** Lets the delivery of missed keys take many rounds of anti-entropy, which must not search for them. */
 function deliverSlowly(): Promise<void> {
   return onFilledStage({ ...SMALL, nodes: 3 }, async (stage) => {
     await stage.cluster.stop(AWAY);
@@ -103,10 +103,10 @@ function deliverSlowly(): Promise<void> {
   });
 }
 
-Deno.test("anti-entropy waits for hints while their delivery makes progress", deliverSlowly);
+Deno.test("anti-entropy waits for missed keys while their delivery makes progress", deliverSlowly);
 
 testWithSubstitutes(
-  "planted bug: anti-entropy does not wait for hints, and searches for the same writes",
+  "planted bug: anti-entropy does not wait for missed keys, and searches for the same writes",
   () => {
     substituteMethod(HintWait.prototype, "mustWait", () => () => Promise.resolve(false));
     return assertRejects(deliverSlowly, Error, "anti-entropy repaired");
@@ -133,8 +133,8 @@ function sizeOfLeaves({ keys, partitions, tuning }: StoreOptions, missed: readon
   return sizeBytes;
 }
 
-function repairWithoutHints(leafKeys: number): Promise<void> {
-  const options = { nodes: 3, keys: 40_000, partitions: 32, tuning: { leafKeys, hintBytes: 0 } };
+function repairWithoutList(leafKeys: number): Promise<void> {
+  const options = { nodes: 3, keys: 40_000, partitions: 32, tuning: { leafKeys, missedKeysBytes: 0 } };
   return onFilledStage(options, async (stage) => {
     const missed = keysFrom(0, Math.round(options.keys / leafKeys / 2));
     await stage.cluster.stop(AWAY);
@@ -154,8 +154,8 @@ function repairWithoutHints(leafKeys: number): Promise<void> {
 }
 
 for (const leafKeys of [32, 128, 512]) {
-  Deno.test(`without hints, each key is repaired about once, and little is read beyond its leaf of ${leafKeys} keys`, () =>
-    repairWithoutHints(leafKeys));
+  Deno.test(`without a list of missed keys, each key is repaired about once, and little is read beyond its leaf of ${leafKeys} keys`, () =>
+    repairWithoutList(leafKeys));
 }
 
 testWithSubstitutes(
@@ -165,6 +165,6 @@ testWithSubstitutes(
       shuffled: (items) => [...items],
       exchange: (options) => original.exchange({ ...options, random: undefined }),
     }));
-    return assertRejects(() => repairWithoutHints(32), Error, "repairs per key");
+    return assertRejects(() => repairWithoutList(32), Error, "repairs per key");
   },
 );

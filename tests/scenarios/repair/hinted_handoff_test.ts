@@ -213,7 +213,7 @@ testWithSubstitutes("planted bug: hints go to the wrong owner, and the right one
     },
   }));
   // Anti-entropy is off, because it would bring the write to the right owner.
-  stopAntiEntropy({ leavesHints: true });
+  stopAntiEntropy({ sendsMissedKeys: true });
   return assertCaught(giveBack());
 });
 

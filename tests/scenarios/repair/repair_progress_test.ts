@@ -19,7 +19,7 @@ import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../
 /** This engine counts its keys exactly. */
 const EXACT = { storage: { engine: "memory" } } as const;
 /** Without room for hints, anti-entropy must repair all missed writes. */
-const NO_HINTS = { tuning: { hintBytes: 0 } };
+const NO_MISSED_KEYS = { tuning: { missedKeysBytes: 0 } };
 const FAR = {
   zones: ["a", "b", "c", "d"],
   roundTripMs: { a: { b: 60, c: 60, d: 60 }, b: { c: 60, d: 60 }, c: { d: 60 } },
@@ -66,7 +66,7 @@ Deno.test("the handoff delivers 1,500 hints to a distant zone within ten round t
 
 Deno.test("anti-entropy repairs 200 scattered keys of a distant owner within 6 s", () =>
   onStage(
-    { nodes: 3, node: EXACT, ...FAR, internals: { tuning: { leafKeys: 2, hintBytes: 0 } } },
+    { nodes: 3, node: EXACT, ...FAR, internals: { tuning: { leafKeys: 2, missedKeysBytes: 0 } } },
     async (stage) => {
       const { cluster, sleep } = stage;
       const client = await cluster.connect({ to: [0] });
@@ -141,7 +141,7 @@ const RECOVERIES = [
 for (const { job, data, tag, partitions } of RECOVERIES) {
   Deno.test(`after read errors at its sources, ${job} is not reported as failing while it copies ${data}`, () =>
     onStage(
-      { nodes: job === "backfill" ? 2 : 3, node: { ...EXACT, partitions }, internals: NO_HINTS },
+      { nodes: job === "backfill" ? 2 : 3, node: { ...EXACT, partitions }, internals: NO_MISSED_KEYS },
       async (stage) => {
         const { cluster, sleep } = stage;
         if (job === "anti-entropy") await cluster.stop(2);

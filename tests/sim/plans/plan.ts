@@ -114,6 +114,8 @@ export interface Plan {
   readonly sloppy: boolean;
   /** How many bytes of hints each node may keep; 0 for the production limit. */
   readonly hintBytes: number;
+  /** The memory for each node's list of missed keys, in bytes. Default: the production limit. */
+  readonly missedKeysBytes?: number;
   /** The number of keys. */
   readonly keys: number;
   /** The type of each key. Default: clients only put, get and delete keys. */
@@ -163,6 +165,8 @@ const STRICT_EVERY = 2;
 /** One in this many histories limits hint stores to {@link SMALL_HINTS} bytes, so that they fill up quickly. */
 const SMALL_HINTS_EVERY = 4;
 const SMALL_HINTS = 600;
+/** A history's lists of missed keys have room for no key, for about three keys, or for all of them. */
+const MISSED_KEYS_BYTES = [0, 200, 1 << 20];
 /** One in this many histories has slow disk reads, unless the caller has chosen the faults. */
 const SLOW_READS_EVERY = 3;
 
@@ -206,6 +210,7 @@ function drawPlan(seed: number, options: PlanOptions): Plan {
     engine,
     sloppy: random.fork("sloppy").integer(STRICT_EVERY) > 0,
     hintBytes: random.fork("hints").integer(SMALL_HINTS_EVERY) === 0 ? SMALL_HINTS : 0,
+    missedKeysBytes: random.fork("missed keys").pick(MISSED_KEYS_BYTES),
     ...work,
     replaces: random.fork("verbs").integer(REPLACE_EVERY) === 0,
     ...drawPlanFaults(random, { nodes, n: work.quorum.n, joins, asked, except }),

@@ -67,6 +67,7 @@ const plan = exact({
   quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),
   sloppy: optional(flag),
   hintBytes: optional(integer(0, 1 << 30)),
+  missedKeysBytes: optional(integer(0, 1 << 30)),
   keys: integer(1, 1_000),
   types: optional(list(oneOf(...KEY_TYPES), 1_000)),
   isTagged: optional(flag),

@@ -23,9 +23,9 @@ function withHints(...more: readonly Fault[]): WrittenPlan {
 
 /**
  * Plants a bug: a coordinator counts an owner that is down as having acknowledged a write, merely because the
- * coordinator is about to store a hint for that owner.
+ * coordinator is about to note the key for that owner.
  */
-function countOwnHints(): void {
+function countMissedKeys(): void {
   substituteMethod(Replication.prototype, "conclude", (original) =>
     function (this: Replication) {
       for (const replica of this.quorum.skipped(this.messenger.peers.missesWrites)) {
@@ -63,14 +63,14 @@ export const HINT_BUGS: readonly Bug[] = [
     }),
   },
   {
-    name: "an owner's own hint counts in place of the absent owner",
+    name: "a key in the list of missed keys counts in place of the absent owner",
     breaks: "a write is acknowledged with a single disk, and is lost with it",
     plan: {
       sloppy: true,
       clients: onEveryKey([["put", 2_000]]),
       faults: [fault("kill", 2, 500, 6_000), fault("no-space", 1, 500, 6_000), fault("wipe", 0, 5_000, 50)],
     },
-    plant: () => countOwnHints(),
+    plant: () => countMissedKeys(),
   },
   {
     name: "a hint store keeps its writer id after it has deleted hints",

@@ -13,8 +13,10 @@ export const ALL_WRITE = { n: 3, r: 1, w: 3 } as const;
 /** Each key has one owner. While that owner is down, the hint on a fallback node is the only copy of a write. */
 export const ONE_COPY = { n: 1, r: 1, w: 1 } as const;
 
-/** Leaves no room for hints, so a node never gets the writes that it missed by handoff, as after a long outage. */
-export const NO_HINTS = { hintBytes: 1 } as const;
+/**
+ * Leaves no room for hints or missed keys, so anti-entropy must find a node's missed writes, as after a long outage.
+ */
+export const NO_HINTS = { hintBytes: 1, missedKeysBytes: 0 } as const;
 
 /**
  * Ordinary traffic without faults. It exposes the bugs that need no fault, and those that show in the final check of

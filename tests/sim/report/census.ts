@@ -66,6 +66,7 @@ export const TRAITS: readonly string[] = [
   "a long absence while members change",
   "hint stores that are soon full",
   "hint stores that are soon full while members change",
+  "lists of missed keys that are soon full",
   "a past",
   "a past while members change",
   "a restore after a past",
@@ -95,8 +96,11 @@ export function traitsOf(plan: Plan): Set<string> {
   };
   if (plan.faults.some(({ kind, lastsMs }) => AWAY.has(kind) && lastsMs >= LONG_MS)) during("a long absence");
   const isNoticed = plan.faults.some(({ kind, lastsMs }) => AWAY.has(kind) && lastsMs >= NOTICED_MS);
-  const canFill = plan.hintBytes > 0 && isNoticed;
+  const canFill = plan.hintBytes > 0 && plan.members > plan.quorum.n && isNoticed;
   if (canFill) during("hint stores that are soon full");
+  if (isNoticed && (plan.missedKeysBytes ?? Infinity) < 1_000) {
+    traits.add("lists of missed keys that are soon full");
+  }
   if (plan.hasPast) during("a past");
   if (plan.hasPast && plan.faults.some(({ kind }) => kind === "disk-rollback")) {
     traits.add("a restore after a past");

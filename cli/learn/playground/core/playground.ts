@@ -113,7 +113,7 @@ export class Playground {
     const world = this.#world, controls = this.#controls;
     using _ = replacementScope();
     // Without a fallback, the owners' own hints would repair a returning node before the visitor could see it stale.
-    if (!controls.hasAntiEntropy) stopAntiEntropy({ leavesHints: world.members.length > controls.n });
+    if (!controls.hasAntiEntropy) stopAntiEntropy({ sendsMissedKeys: world.members.length > controls.n });
     const calledKey = "key" in action ? action.key : null;
     this.key = calledKey ?? this.key;
     this.#keys.add(this.key);

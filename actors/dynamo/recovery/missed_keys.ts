@@ -1,0 +1,83 @@
+/**
+ * The list of missed keys: for each absent owner, the keys whose writes it has missed.
+ *
+ * The problem: a write can meet its quorum while an owner is absent, and no fallback keeps a hint for that owner.
+ * Anti-entropy finds such a write, but only by reading a whole leaf of the hash tree on two nodes.
+ *
+ * The naive attempt: the coordinator keeps a hint itself. It then writes each value twice, just when the cluster is
+ * short of a node, and the hints are full within minutes.
+ *
+ * The idea: a coordinating owner has the value in its store already, so it only notes the key, as Ceph's placement
+ * group log does. When the member is back, it gets the key's current object (`actors/repair/missed_key_sender.ts`).
+ *
+ * The list is only a shortcut, and nothing depends on it being complete. It lives in memory, and ignores new keys while
+ * it is full. Anti-entropy finds whatever the list lacks.
+ */
+
+import { KeyIndex } from "../../../storage/keys/key_index.ts";
+import type { NodeId } from "../object/ids.ts";
+import { isGone } from "../ring/moves.ts";
+import { ownersOf, type Ring } from "../ring/ring.ts";
+
+/** The memory that a listed key needs in a {@link KeyIndex}, in addition to its own bytes. */
+const OVERHEAD_BYTES = 64;
+const NO_RECORD = new Uint8Array(0);
+
+export class MissedKeys {
+  /** The keys of each member. A member without keys has no entry, so that its memory is freed. */
+  readonly #lists = new Map<NodeId, KeyIndex>();
+
+  /** @param maxBytes limits the memory for the keys of all members together */
+  constructor(readonly maxBytes: number) {}
+
+  /** Notes that `member` has missed a write of `key`, unless the list is full. The key is copied. */
+  add(member: NodeId, partition: number, key: Uint8Array): void {
+    let usedBytes = key.length + OVERHEAD_BYTES;
+    for (const { arena, keys } of this.#lists.values()) usedBytes += arena.liveBytes + keys * OVERHEAD_BYTES;
+    if (usedBytes > this.maxBytes) return;
+    const list = this.#lists.get(member) ?? new KeyIndex();
+    this.#lists.set(member, list);
+    if (list.get(partition, key) === null) list.apply({ partition, key, record: NO_RECORD }, 0);
+  }
+
+  /** The number of keys that wait for each member. */
+  counts(): { readonly node: NodeId; readonly count: number }[] {
+    return Array.from(this.#lists, ([node, { keys }]) => ({ node, count: keys }));
+  }
+
+  /** The partitions in which keys wait for a member. */
+  partitionsOf(member: NodeId): number[] {
+    return this.#lists.get(member)?.partitions() ?? [];
+  }
+
+  /** Returns the last `limit` keys of a partition, in ascending order. An index removes its last keys most cheaply. */
+  peek(member: NodeId, partition: number, limit: number): Uint8Array[] {
+    const page = this.#lists.get(member)?.scan({ partition, limit, limitBytes: Infinity, reverse: true });
+    return page?.entries.map(({ key }) => key).reverse() ?? [];
+  }
+
+  remove(member: NodeId, partition: number, keys: readonly Uint8Array[]): void {
+    const list = this.#lists.get(member);
+    for (const key of keys.toReversed()) list?.apply({ partition, key, record: null }, 0);
+    if (list?.keys === 0) this.#lists.delete(member);
+  }
+
+  /** Forgets the keys of each partition that `node`, which holds this list, no longer shares with their member. */
+  prune(ring: Ring, node: NodeId): void {
+    for (const [member, list] of this.#lists) {
+      for (const partition of list.partitions()) {
+        if (!isRecipient(ring, partition, node) || !isRecipient(ring, partition, member)) {
+          list.drop(partition);
+        }
+      }
+      if (list.keys === 0) this.#lists.delete(member);
+    }
+  }
+}
+
+/** Whether a node gets the writes of a partition: it is an owner, or an old or new owner while the partition moves. */
+export function isRecipient(ring: Ring, partition: number, node: NodeId): boolean {
+  const { owners, others } = ownersOf(ring, partition);
+  const isNode = ({ id }: { readonly id: NodeId }) => id === node;
+  return (owners.some(isNode) || others.some(isNode)) && !isGone(ring, node);
+}

@@ -1,0 +1,84 @@
+/**
+ * Sends a member that is back the current objects of the keys that it has missed
+ * (`actors/dynamo/recovery/missed_keys.ts`), with the messages of an exchange. A key stays listed until the member has
+ * merged its object, so an interrupted delivery continues later. A key that is gone or unreadable is dropped.
+ */
+
+import { throwIfBug } from "../../storage/util/expected.ts";
+import type { NodeId } from "../dynamo/object/ids.ts";
+import type { MissedKeys } from "../dynamo/recovery/missed_keys.ts";
+import type { NodeContext } from "../messages/directory.ts";
+import { chunkKeys, KEY_COST_BYTES } from "../messages/store_protocol.ts";
+import type { Throttle } from "../runtime/budget.ts";
+import { between, mergeInto, shuffled } from "./exchange.ts";
+import type { HintWaitOptions } from "./hint_wait.ts";
+
+export interface MissedKeyOptions extends HintWaitOptions {
+  readonly missedKeys: MissedKeys;
+  readonly budget: Throttle;
+}
+
+/** A member gets this many partitions at once, so that its disk and the network do not wait for each other. */
+const PARTITIONS_IN_FLIGHT = 4;
+
+export class MissedKeySender {
+  /** The members to which a delivery is running. */
+  readonly #receivers = new Set<NodeId>();
+
+  constructor(
+    readonly options: MissedKeyOptions,
+    readonly context: Pick<NodeContext, "ref" | "environment" | "crash">,
+  ) {}
+
+  /** Forgets the keys that no longer matter, and starts a delivery to each listed member that responds. */
+  start(): void {
+    const { node, ring, peers, missedKeys } = this.options;
+    missedKeys.prune(ring(), node);
+    for (const { node: member } of missedKeys.counts()) {
+      if (this.#receivers.has(member) || !peers.answers(member)) continue;
+      this.#receivers.add(member);
+      this.#deliver(member).catch(this.context.crash).finally(() => this.#receivers.delete(member));
+    }
+  }
+
+  /**
+   * Delivers a member's keys until a batch fails, so that a member that refuses everything causes little work. The
+   * order is random, so that a partition that always fails does not block the others.
+   */
+  async #deliver(member: NodeId): Promise<void> {
+    const partitions = shuffled(
+      this.options.missedKeys.partitionsOf(member),
+      this.context.environment.random,
+    );
+    const work = async () => {
+      while (partitions.length > 0) {
+        if (!await this.#sendPartition(member, partitions.pop()!)) partitions.length = 0;
+      }
+    };
+    await Promise.all(Array.from({ length: PARTITIONS_IN_FLIGHT }, work));
+  }
+
+  /** Returns false if the member has refused a batch, or a store has not answered. */
+  async #sendPartition(member: NodeId, partition: number): Promise<boolean> {
+    const { ring, missedKeys, budget } = this.options;
+    const { mine, theirs, pause } = between(this.context, member, budget);
+    try {
+      while (true) {
+        const keys = missedKeys.peek(member, partition, chunkKeys(budget.chunkBytes));
+        if (keys.length === 0) return true;
+        await budget.spend(keys.length * KEY_COST_BYTES);
+        const placement = { partition, epoch: ring().epoch };
+        const { ok, entries, done, gcRound } = await mine.ask("treeObjects", { ...placement, keys });
+        await budget.spend(entries.reduce((sum, { object }) => sum + object.length, 0));
+        if (entries.length > 0 && !await mergeInto(theirs, { ...placement, entries, gcRound }, pause)) {
+          return false;
+        }
+        // The read fails only if the first key is unreadable.
+        missedKeys.remove(member, partition, keys.slice(0, ok ? done : 1));
+      }
+    } catch (error) {
+      throwIfBug(error);
+      return false;
+    }
+  }
+}
