@@ -38,7 +38,7 @@ const PATH = /^(?:[\w./-]*\w\.(?:ts|js|md)|(?:actors|storage|net|cli|tests|\.ci|
 
 /**
  * Returns the links and paths that lead nowhere. A path in backticks starts at the root or at the document's folder. A
- * file name without a folder may be anywhere.
+ * file name without a folder may be anywhere, or be one that the page tells its reader to save.
  */
 function findDeadReferences(files: Files): string[] {
   const paths = [...files.keys()];
@@ -57,7 +57,8 @@ function findDeadReferences(files: Files): string[] {
       }
     }
     for (const path of text.split("`").filter((part, index) => index % 2 === 1 && PATH.test(part))) {
-      const isFound = exists(path) || exists(beside(path)) ||
+      const isReadersFile = new RegExp(`Save\\s+this\\s+as\\s+\`${RegExp.escape(path)}\``).test(text);
+      const isFound = isReadersFile || exists(path) || exists(beside(path)) ||
         paths.some((other) => posix.basename(other) === path);
       if (!isFound) problems.push(`${document}: there is no ${path}`);
     }

@@ -10,6 +10,7 @@
  */
 
 import { sleep } from "../env/sleep.ts";
+import { sizeOf } from "../env/tree_disk.ts";
 import { type Damage, EngineError, isTransient, type OnProgress } from "../engine/engine.ts";
 import { asEngineError } from "../engine/files.ts";
 import { makeCopy } from "../journal/copy.ts";
@@ -108,6 +109,9 @@ async function verifyTable(
     damage.push({ kind: "corrupt", path: table.path, offset, detail: error.message });
   };
   try {
+    if (sizeOf(tree.options.disk, table.path) === 0) {
+      throw new EngineError("corrupt", "the file is missing or empty");
+    }
     if (!await tree.tables.lookUp(() => table.isFooterWhole())) {
       note(meta.sizeBytes, new EngineError("corrupt", HALF_A_FOOTER));
     }
@@ -115,7 +119,7 @@ async function verifyTable(
     const frames = [...table.frames()].sort((a, b) => a.offset - b.offset);
     for await (const { sizeBytes } of table.pieces(frames, note)) await pause(sizeBytes);
   } catch (error) {
-    note(0, error);
+    note(0, asEngineError(error));
   }
   return damage;
 }

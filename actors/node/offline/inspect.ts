@@ -10,10 +10,12 @@ import {
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { statsWithoutTerms } from "../../replica_store/key_counts.ts";
-import { loadVote } from "../data_directory.ts";
-import { missingFrom } from "../backup_manifest.ts";
+import { journalDirectory, loadVote } from "../data_directory.ts";
+import { missingFrom, readManifest } from "../backup_manifest.ts";
+import { LOSS_RISK } from "../backup_risks.ts";
+import { hasLoss } from "../lost_data.ts";
 import type { NodeJournal } from "../node_journal.ts";
-import { backupProblem } from "../path_guard.ts";
+import { backupProblem, isBackup } from "../path_guard.ts";
 import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
 import { fileSizes, hadStoreOnDisk } from "../stores.ts";
 import { mayLackWrites } from "../../dynamo/recovery/trust.ts";
@@ -73,6 +75,8 @@ export interface Verification {
   readonly whole: boolean;
   readonly damage: readonly Damage[];
   readonly stores: readonly EngineStats[];
+  /** Present if the node had lost data that the operator had not accepted. */
+  readonly risks?: readonly string[];
 }
 
 /** Finds damage, and changes nothing. @throws {DirectoryError} when `path` is not a data directory, or is in use */
@@ -92,12 +96,20 @@ export async function verifyDirectory(
     for (const [index, engine] of engines.entries()) {
       await withStore(tools, path, engine, damage, async (store) => {
         damage.push(...store.damageAtOpen);
+        if (journal !== null && !hadStoreOnDisk(journal) && store.partitions().length > 0) {
+          const detail = "the journal does not say that the store belongs to this node";
+          damage.push({ kind: "corrupt", path: journalDirectory(path), offset: 0, detail });
+        }
         damage.push(...await store.verify((fraction) => onProgress((index + fraction) / engines.length)));
         stores.push(statsWithoutTerms(store));
       });
     }
   });
-  return { whole: damage.length === 0, damage, stores };
+  const whole = damage.length === 0;
+  const isBackupWithLoss = whole && isBackup(tools.disk, path) &&
+    readManifest(tools.disk, path).risks.includes(LOSS_RISK);
+  const hasLostData = isBackupWithLoss || hasLoss(tools.disk, path);
+  return { whole, damage, stores, ...hasLostData && { risks: [LOSS_RISK] } };
 }
 
 const REPAIR_ADVICE =

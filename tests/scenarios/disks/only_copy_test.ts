@@ -82,7 +82,10 @@ for (const engine of DISK_ENGINES) {
         assertEquals(code, 8, output);
         assertMatch(output, /has lost data that had no other replica/);
       }
-      assert((await denamo(stage, "storage verify /all")).code !== 0);
+      // A bitcask backup still contains the damaged segment.
+      for (const backup of ["/one", "/all"]) {
+        assertEquals((await denamo(stage, `storage verify ${backup}`)).code, engine === "lsm" ? 8 : 1);
+      }
       stage.world.environment(NODE).disk.remove(MARKER);
       assertEquals(await problemsOf(stage), ["under-replicated"]);
       await end(stage);
@@ -248,6 +251,8 @@ for (const [engine, what, pattern, index] of MISSING) {
       disk.restore(without(without(files, path), path.replace(".seg", ".hint")));
       assertMatch(await tryStart(stage) ?? "", new RegExp(`${path} is missing.*create an empty file`));
       const refused = disk.snapshot();
+      assertMatch((await denamo(stage, "storage verify data")).output, /is missing/);
+      stage.world.killNode(NODE);
 
       disk.restore(new Map(refused).set(path, files.get(path)!));
       await stage.cluster.start(0);
@@ -260,12 +265,17 @@ for (const [engine, what, pattern, index] of MISSING) {
       await untilLoss(stage);
       await stage.sleep(2_000);
       assert((await findWrongKeys(stage, acknowledged)).length < acknowledged.size / 2);
-      if (what !== "a table") return;
 
-      // The table turns up after it was given up.
-      disk.restore(new Map(await end(stage)).set(path, files.get(path)!));
+      // The file turns up after it was given up. Not even a compaction may delete it.
+      const kept = await end(stage);
+      if (!kept.has(path) && what !== "a table") return; // the log has moved on, and no longer fits the segment
+      disk.restore(new Map(kept).set(path, files.get(path)!));
       await stage.cluster.start(0);
-      assertEquals((await end(stage)).get(path), files.get(path));
+      await end(stage);
+      await denamo(stage, "storage compact data");
+      const copies = [path, `${path}.damaged`].map((name) => disk.snapshot().get(name));
+      const original = files.get(path)!;
+      assert(copies.some((bytes) => bytes && bytes.length >= original.length - 64), "the file was deleted");
     }));
 
   if (what === "a table") continue;
@@ -328,4 +338,11 @@ Deno.test("an empty single node may change its engine back and forth, and report
       await stage.cluster.start(0, { storage });
       assertEquals(await problemsOf(stage), ["under-replicated"]);
     }
+  }));
+
+Deno.test("storage verify finds that the node's journal is missing, even after a refused start has created a new one", () =>
+  withPast({ engine: "lsm" }, async (stage) => {
+    stage.world.disk(NODE).restore(without(await end(stage), "data/node"));
+    assertMatch(await tryStart(stage) ?? "", /does not say to which node it belongs/);
+    assertEquals((await denamo(stage, "storage verify data")).code, 1);
   }));
