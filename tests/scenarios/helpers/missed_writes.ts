@@ -30,6 +30,7 @@ export interface StoreOptions {
   readonly keys: number;
   readonly partitions: number;
   readonly tuning: Tuning;
+  readonly seed?: number;
 }
 
 export interface FilledStage extends Stage {
@@ -43,7 +44,7 @@ export function onFilledStage(
   options: StoreOptions,
   play: (stage: FilledStage) => Promise<void>,
 ): Promise<void> {
-  const { nodes, partitions, tuning } = options;
+  const { nodes, partitions, tuning, seed = 1 } = options;
   const read = { bytes: 0 };
   const count = (sizeBytes: number) => {
     read.bytes += sizeBytes;
@@ -64,6 +65,7 @@ export function onFilledStage(
   };
   return onStage({
     nodes,
+    seed,
     node: { partitions, resp: { port: REDIS_PORT }, storage: { engine: "lsm", reserveBytes: 0 } },
     internals: { tuning, openEngine: openCounted },
   }, async (stage) => {

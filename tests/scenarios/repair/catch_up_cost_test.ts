@@ -133,24 +133,34 @@ function sizeOfLeaves({ keys, partitions, tuning }: StoreOptions, missed: readon
   return sizeBytes;
 }
 
-function repairWithoutList(leafKeys: number): Promise<void> {
+/**
+ * Large leaves mean few missed keys, whose cost varies much with the timing. So this takes the mean of several seeds.
+ */
+async function repairWithoutList(leafKeys: number): Promise<void> {
   const options = { nodes: 3, keys: 40_000, partitions: 32, tuning: { leafKeys, missedKeysBytes: 0 } };
-  return onFilledStage(options, async (stage) => {
-    const missed = keysFrom(0, Math.round(options.keys / leafKeys / 2));
-    await stage.cluster.stop(AWAY);
-    await overwrite(stage, "native", missed);
-    // With the same slow disk everywhere, the exchanges of all three nodes overlap.
-    for (const index of stage.all) stage.world.disk(nodeName(index)).readMs = 20;
-    await endOutage(stage);
-    const before = stage.read.bytes;
-    await untilCaughtUp(stage);
-    const repairsPerKey = await countRepairs(stage) / missed.length;
-    assert(repairsPerKey >= 1 && repairsPerKey <= 1.2, `${repairsPerKey} repairs per key`);
-    // Both owners read each leaf that differs. Transferring and merging its object costs a few more blocks.
-    const scannedBytes = stage.read.bytes - before - missed.length * 4 * DEFAULTS.blockBytes;
-    const factor = scannedBytes / (2 * sizeOfLeaves(options, missed));
-    assert(factor <= 1.35, `the nodes read ${factor} times the size of the differing leaves`);
-  });
+  const missed = keysFrom(0, Math.round(options.keys / leafKeys / 2));
+  const seeds = Math.ceil(250 / missed.length);
+  let repairs = 0;
+  let readBytes = 0;
+  for (let seed = 1; seed <= seeds; seed++) {
+    await onFilledStage({ ...options, seed }, async (stage) => {
+      await stage.cluster.stop(AWAY);
+      await overwrite(stage, "native", missed);
+      // With the same slow disk everywhere, the exchanges of all three nodes overlap.
+      for (const index of stage.all) stage.world.disk(nodeName(index)).readMs = 20;
+      await endOutage(stage);
+      const before = stage.read.bytes;
+      await untilCaughtUp(stage);
+      repairs += await countRepairs(stage);
+      readBytes += stage.read.bytes - before;
+    });
+  }
+  const repairsPerKey = repairs / seeds / missed.length;
+  assert(repairsPerKey >= 1 && repairsPerKey <= 1.2, `${repairsPerKey} repairs per key`);
+  // Both owners read each leaf that differs. Transferring and merging its object costs a few more blocks.
+  const scannedBytes = readBytes / seeds - missed.length * 4 * DEFAULTS.blockBytes;
+  const factor = scannedBytes / (2 * sizeOfLeaves(options, missed));
+  assert(factor <= 1.35, `the nodes read ${factor} times the size of the differing leaves`);
 }
 
 for (const leafKeys of [32, 128, 512]) {

@@ -248,3 +248,35 @@ Deno.test("renewals in a zone that is cut off outlast a logout, unless they are 
     await heal(stage, 6);
     assertEquals((await outside.getMany<string>(keys)).map((found) => found.json(merge)), [undefined, "ann"]);
   }));
+
+for (const nodes of [5, 6]) {
+  for (const syncMs of [300, 500, 1_500]) {
+    Deno.test(`on ${nodes} nodes with a dead owner, an update still reads the owner that needs ${syncMs} ms for a sync`, () =>
+      onStage({ nodes }, async ({ cluster, world, sleep }) => {
+        const writer = await cluster.connect();
+        const [dead, slow, healthy] = await replicasOf(writer, "{t}") as [number, number, number];
+        await add(writer, "{t}k", "item", { w: 3 });
+        Object.assign(world.disk(nodeName(slow)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
+        // The fallbacks answer a moment before that owner, but far too early to give up on it.
+        for (const index of others(nodes, slow)) {
+          Object.assign(world.network.link(nodeName(slow), nodeName(index)), {
+            delayMinMs: 1,
+            delayMaxMs: 2,
+          });
+        }
+        await cluster.kill(dead);
+        const clients = await Promise.all(
+          others(nodes, dead).map((index) => cluster.connect({ to: [index] })),
+        );
+        const other = await cluster.connect({ to: [healthy] });
+        for (let round = 0; round < 30; round++) {
+          await other.set(`{t}${round}`, "lets the slow owner notice its disk");
+          // An update that changes nothing needs a read quorum.
+          for (const client of clients) {
+            await client.update<string[]>("{t}k", () => undefined, { merge });
+          }
+          await sleep(500);
+        }
+      }));
+  }
+}
