@@ -5,8 +5,8 @@ import { Collector } from "../../../actors/repair/tombstone_collector.ts";
 import { replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 
 /**
- * Both clusters look for old tombstones often, so that the experiment is short. They have no room for hints, as after a
- * long outage, because a hint would deliver the tombstone.
+ * Both clusters look for old tombstones often, so that the experiment is short. They list no missed keys, as if
+ * the list were full, because the returning owner would otherwise be sent the tombstone.
  */
 const SOON = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000, missedKeysBytes: 0 } };
 
@@ -35,7 +35,7 @@ export const deletes = experiment({
     ask: () =>
       "A store notes each delete with a mark, a tombstone. It removes the mark after some seconds, to " +
       "free the space. A cart holds milk. Ann deletes it while one of its three owners is down for a " +
-      "minute, and the others have no room for a hint. What does she read when that owner is back?",
+      "minute, and no node remembers what that owner has missed. What does she read when it is back?",
     choices: ["nothing", "milk", "an error"],
     column: 0,
     byDefault: 1,

@@ -26,8 +26,7 @@ export const handoff = experiment({
   },
   idea: "With a strict quorum, only owners count. If all of them are down, the write is refused, and no " +
     "node stores it. With a sloppy quorum, healthy nodes are fallbacks for the owners that are down. They " +
-    "keep the write as a hint, answer reads with it, and hand it over when the owners are back. " +
-    "If every node is an owner, as in a cluster of three, an owner keeps the hint, and it never counts.",
+    "keep the write as a hint, answer reads with it, and hand it over when the owners are back.",
   see: "With a strict quorum the write fails, and leaves nothing. With a sloppy quorum, two other nodes " +
     "keep it for the owners, and Bob reads it there.",
   files: [

@@ -9,8 +9,8 @@ export const repair = experiment({
   flags: { without: WITHOUT },
   guess: {
     ask: ({ without }) =>
-      "Ann changes two keys, cart and name, while node3 is down. The other owners would keep hints for it, " +
-      "but their hint stores are full. node3 comes back, and Bob reads the cart. Nobody reads the name. " +
+      "Ann changes two keys, cart and name, while node3 is down. No node keeps a hint, or remembers which keys " +
+      "node3 has missed. node3 comes back, and Bob reads the cart. Nobody reads the name. " +
       "Which changes does node3 have ten seconds later, in " +
       `denamo${without ? ` without ${without}` : ""}?`,
     choices: ["neither", "one of them", "both"],
@@ -19,13 +19,15 @@ export const repair = experiment({
   },
   idea: "There are two ways. A read that finds an old copy sends that replica the newer one (read repair). " +
     "And all owners of a partition compare their copies now and then, even if nobody reads " +
-    "(anti-entropy). They compare hash trees, so that they exchange only what differs.",
+    "(anti-entropy). They compare hash trees, so that they exchange only what differs. " +
+    "denamo also lists the keys that an absent owner misses, but that shortcut is switched off here.",
   see: "Without repair, node3 keeps its old values. With repair it gets both new values: one because Bob " +
     "reads it, the other although nobody does.",
   files: [
     ["actors/dynamo/quorum/read_quorum.ts", "which replicas a read has to repair"],
     ["actors/repair/anti_entropy.ts", "when two owners compare their copies"],
     ["actors/dynamo/merkle/hash_tree.ts", "how they find the difference"],
+    ["actors/dynamo/recovery/missed_keys.ts", "the shortcut, which usually saves that search"],
   ],
   exercise:
     "Bob reads only the cart. Try --without anti-entropy: which key stays old until somebody reads it? " +

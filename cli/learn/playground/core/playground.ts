@@ -112,8 +112,7 @@ export class Playground {
   async act(action: VisitorAction): Promise<Beat[]> {
     const world = this.#world, controls = this.#controls;
     using _ = replacementScope();
-    // Without a fallback, the owners' own hints would repair a returning node before the visitor could see it stale.
-    if (!controls.hasAntiEntropy) stopAntiEntropy({ sendsMissedKeys: world.members.length > controls.n });
+    if (!controls.hasAntiEntropy) stopAntiEntropy();
     const calledKey = "key" in action ? action.key : null;
     this.key = calledKey ?? this.key;
     this.#keys.add(this.key);

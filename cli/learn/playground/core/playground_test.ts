@@ -72,6 +72,14 @@ for (const challenge of ["stale", "repair"]) {
   });
 }
 
+Deno.test("nothing repairs a node in the background once anti-entropy is off, even if it was on during the write", async () => {
+  const playground = await Playground.open({ ...FIRST_RUN, challenge: "repair" });
+  const node = playground.view().controls.via.Bob;
+  await tell(playground, { kind: "antiEntropy", isOn: true }, { kind: "kill", node }, PUT);
+  await tell(playground, { kind: "antiEntropy", isOn: false }, { kind: "restart", node });
+  assertMatch(await tell(playground, { kind: "wait" }), /is stale/);
+});
+
 Deno.test("each healed owner is named with the repair that reached it", async () => {
   const playground = await Playground.open(FIRST_RUN);
   const after = playground.view().snapshot;

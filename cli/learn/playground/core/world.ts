@@ -44,7 +44,8 @@ export class PlaygroundWorld {
       seed,
       nodes,
       node: { partitions: PARTITIONS, quorum, storage: { engine: "memory" } },
-      internals: (index) => world.#observers[index]!.internals,
+      // List no missed keys, so that only the paper's mechanisms repair a replica, and a visitor sees each at work.
+      internals: (index) => ({ ...world.#observers[index]!.internals, tuning: { missedKeysBytes: 0 } }),
       onMessage: (unit) => tap.read(unit).forEach((spoken) => world.onMessage(spoken)),
     });
     world.#ring = world.#observers[0]!.services!.state.ring;
