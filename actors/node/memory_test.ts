@@ -93,14 +93,16 @@ Deno.test("memory: only the indexes and the missed keys get the second 1024 MiB,
   }
 });
 
-Deno.test("memory: with 2048 MiB, the list of missed keys holds a million keys of 40 bytes", () => {
-  const missedKeys = new MissedKeys(divideMemory(2048 * MIB).missedKeys);
-  const key = new Uint8Array(40);
-  for (let n = 0; n < 1_000_000; n++) {
-    putU32(key, 0, n);
-    missedKeys.add("away", n % 256, key);
+Deno.test("memory: the list of missed keys holds as many keys of 40 bytes as the manual says", () => {
+  for (const [memoryMiB, count] of [[1024, 120_000], [2048, 1_100_000]] as const) {
+    const missedKeys = new MissedKeys(divideMemory(memoryMiB * MIB).missedKeys);
+    const key = new Uint8Array(40);
+    for (let n = 0; n < count; n++) {
+      putU32(key, 0, n);
+      missedKeys.add("away", n % 256, key);
+    }
+    assertEquals(missedKeys.counts(), [{ node: "away", count }]);
   }
-  assertEquals(missedKeys.counts(), [{ node: "away", count: 1_000_000 }]);
 });
 
 Deno.test("memory: up to 1024 MiB, the requests get 24%, and the indexes a tenth of what is left", () => {
