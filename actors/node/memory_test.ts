@@ -43,7 +43,8 @@ Deno.test("memory: the parts add up to the setting, and both stores can flush wh
       const stores = [dataMemory(memoryBytes, node), hintsMemory(memoryBytes)];
       const shares = divideMemory(memoryBytes);
       assertEquals(Object.values(shares).reduce((sum, sizeBytes) => sum + sizeBytes), memoryBytes);
-      const { backfill, ...needed } = shares;
+      const { backfill, missedKeys, ...needed } = shares;
+      assert(missedKeys >= MIB);
       assert((backfillConcurrency(memoryBytes) - 1) * LIMITS.objectBytes <= backfill);
       assert(Object.values(needed).every((sizeBytes) => sizeBytes >= 2 * MIB) && shares.requests >= 64 * MIB);
       assertSharesUsed(stores, memoryBytes);
