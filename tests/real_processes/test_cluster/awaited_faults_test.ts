@@ -71,6 +71,42 @@ for (const nodes of [3, 5]) {
   });
 }
 
+/** Kills each node in turn, directly after the previous one has started again. */
+async function killInTurn(cluster: Cluster): Promise<void> {
+  const client = await cluster.connect();
+  await client.set("key", "value");
+  for (let index = 0; index < 3; index++) {
+    await cluster.kill(index);
+    assertEquals((await client.get("key")).text(), "value");
+    assertEquals(await client.increment("count"), index + 1);
+    await cluster.start(index);
+  }
+}
+
+for (let run = 0; run < RUNS; run++) {
+  Deno.test(
+    `on the real clock, each node can be killed in turn without heal or sleep (run ${run})`,
+    SANITIZED,
+    () => play({}, killInTurn),
+  );
+}
+
+for (const delayMs of [0, 5, 50, 200]) {
+  Deno.test(`with a seed and ${delayMs} ms between nodes, each node can be killed in turn without heal or sleep`, async () => {
+    for (let seed = 1; seed <= 5; seed++) {
+      await play({ seed }, (cluster) => {
+        for (const from of [1, 2, 3]) {
+          for (const to of [1, 2, 3]) {
+            const link = cluster.simulation!.network.link(`node${from}`, `node${to}`);
+            Object.assign(link, { delayMinMs: delayMs, delayMaxMs: delayMs + 1 });
+          }
+        }
+        return killInTurn(cluster);
+      });
+    }
+  });
+}
+
 Deno.test("atomic calls succeed after an awaited cutOff of another zone", async () => {
   const zones = ["a", "b", "c"];
   for (const zone of ["b", "c"]) {
