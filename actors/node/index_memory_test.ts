@@ -5,7 +5,7 @@ import type { LsmOptions } from "../../storage/lsm/options.ts";
 import { openEngine } from "../../storage/open.ts";
 import { Node } from "../../net/server/node.ts";
 import { IndexMemory } from "./index_memory.ts";
-import { divideMemory, recommendedMemoryMiB } from "./memory.ts";
+import { divideExtra, divideMemory, recommendedMemoryMiB } from "./memory.ts";
 import type { EngineOpener } from "./stores.ts";
 
 const MIB = 1024 * 1024;
@@ -38,7 +38,10 @@ Deno.test("index memory: a process may use more than 1024 MiB of the default onl
     for (let neededBytes = 0; neededBytes < 1200 * MIB; neededBytes += 20 * MIB) {
       memory.onIndexLoaded(neededBytes);
       const wantedBytes = 1024 * MIB + Math.max(0, neededBytes - baseBytes);
-      assertEquals(memory.usableBytes, Math.min(memoryMiB * MIB, wantedBytes));
+      assertEquals(
+        memory.usableBytes,
+        Math.min(memoryMiB * MIB - divideExtra(memoryMiB * MIB).missedKeys, wantedBytes),
+      );
     }
   }
 });

@@ -109,11 +109,12 @@ async function verifyTable(
     damage.push({ kind: "corrupt", path: table.path, offset, detail: error.message });
   };
   try {
-    if (sizeOf(tree.options.disk, table.path) === 0) {
-      throw new EngineError("corrupt", "the file is missing or empty");
-    }
     if (!await tree.tables.lookUp(() => table.isFooterWhole())) {
-      note(meta.sizeBytes, new EngineError("corrupt", HALF_A_FOOTER));
+      const isEmpty = sizeOf(tree.options.disk, table.path) === 0;
+      note(
+        meta.sizeBytes,
+        new EngineError("corrupt", isEmpty ? "the file is missing or empty" : HALF_A_FOOTER),
+      );
     }
     await table.open();
     const frames = [...table.frames()].sort((a, b) => a.offset - b.offset);
