@@ -137,8 +137,8 @@ export class PeerTable implements PeerView {
     if (priority.demotionReason !== undefined) return Math.max(expectedMs, PEER_TIMEOUT_MS);
     // Penalize a node that recently refused writes, because its stale copies often cost a second round trip. It still
     // ranks ahead of a much more distant node.
-    const missesWrites = refusedAt !== null && this.clock.now() < refusedAt + RECOVERY_MS;
-    return missesWrites ? 2 * expectedMs + MIN_HEDGE_MS : expectedMs;
+    const hasRefusedWrites = refusedAt !== null && this.clock.now() < refusedAt + RECOVERY_MS;
+    return hasRefusedWrites ? 2 * expectedMs + MIN_HEDGE_MS : expectedMs;
   }
 
   /** How long a node will probably take to answer; Infinity if it is down, unresponsive or disconnected. */
