@@ -91,6 +91,8 @@ export interface HealthInputs {
   /** How many partitions anti-entropy has yet to compare since this node was down or cut off. */
   readonly uncompared?: number;
   readonly hints: readonly HintTarget[];
+  /** The members for which the number of hints is falling. */
+  readonly receivingHints?: ReadonlySet<NodeId>;
   readonly clockAheadMs: number | null;
   readonly seeds: readonly string[];
   readonly isPaused: boolean;

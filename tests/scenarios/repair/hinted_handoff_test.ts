@@ -15,7 +15,7 @@ import {
 import type { Client } from "../../../net/client/client.ts";
 import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Change } from "../../../storage/engine/engine.ts";
-import { failureOf, nodeName, onStage, others, replicasOf, type Stage } from "../helpers/stage.ts";
+import { failureOf, nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../helpers/stage.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as hintStoreModule from "../../../actors/replica_store/hint_store.ts";
@@ -350,4 +350,28 @@ Deno.test("FAULTS 59: late, duplicated and reordered hints do no harm, even if a
     world.heal();
     await until(async () => await held(stage, [...primaries, ...fallbacks]) === 0);
     assertEquals(await everywhere(stage, client), ["new"]);
+  }));
+
+Deno.test("hints are reported as stuck only after their number has not fallen for a minute", () =>
+  onStage({ nodes: NODES, node: ON_LSM }, async (stage) => {
+    const { cluster, sleep } = stage;
+    const { primaries, fallbacks } = await cast(stage);
+    const target = primaries[2]!;
+    await cluster.kill(target);
+    await sleep(15_000);
+    const client = await cluster.connect({ to: [primaries[0]!] });
+    for (let n = 0; n < 1_000; n++) await client.set(`{k}${n}`, "v".repeat(10_000));
+    const holder = (await statusOf(stage, fallbacks[0]!)).hints.count > 0 ? fallbacks[0]! : fallbacks[1]!;
+    const operator = await cluster.connect({ to: [holder] });
+    const isStuck = async () =>
+      (await statusOf(stage, holder)).health.problems.some(({ code }) => code === "hints-stuck");
+    await operator.admin("background", { set: { isPaused: false, maxBytesPerS: 64 * 1024 } });
+    await cluster.start(target);
+    for (let waitedMs = 0; waitedMs < 100_000; waitedMs += 10_000) {
+      await sleep(10_000);
+      assertEquals(await isStuck(), false);
+    }
+    await operator.admin("background", { set: { isPaused: true, maxBytesPerS: 64 * 1024 } });
+    await sleep(75_000);
+    assertEquals(await isStuck(), true);
   }));
