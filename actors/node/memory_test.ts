@@ -134,12 +134,16 @@ Deno.test("memory: the recommended setting has room for a quarter more indexes, 
   assertEquals([0, 2 ** 40].map(recommendedMemoryMiB), [320, 65_536]);
 });
 
-Deno.test("memory: a node warns at startup if the setting, or the smallest default, exceeds its machine", async () => {
+Deno.test("memory: a node warns at startup if the setting with its headroom, or the smallest default, exceeds its machine", async () => {
   const cases = [
     { machineMiB: 256, expected: [{ memoryMiB: 320, limitMiB: 256 }] },
     { machineMiB: 320, expected: [] },
     { machineMiB: 999, given: { memoryBytes: 1000 * MIB }, expected: [{ memoryMiB: 1000, limitMiB: 999 }] },
-    { machineMiB: 1000, given: { memoryBytes: 1000 * MIB }, expected: [] },
+    { machineMiB: 1249, given: { memoryBytes: 1000 * MIB }, expected: [{ memoryMiB: 1000, limitMiB: 1249 }] },
+    { machineMiB: 1250, given: { memoryBytes: 1000 * MIB }, expected: [] },
+    { machineMiB: 511, given: { memoryBytes: 400 * MIB }, expected: [{ memoryMiB: 400, limitMiB: 511 }] },
+    { machineMiB: 512, given: { memoryBytes: 400 * MIB }, expected: [] },
+    { machineMiB: 400, given: { memoryBytes: 320 * MIB }, expected: [] },
   ];
   for (const { machineMiB, given, expected } of cases) {
     const warnings: unknown[] = [];

@@ -14,6 +14,7 @@ import {
   startNumbered,
   stopAll,
 } from "../common/local_node.ts";
+import type { Terminal } from "../common/terminal.ts";
 import { letterOfMember } from "../common/member_letter.ts";
 import { type Paint, paint } from "../common/paint.ts";
 import { runnerEnded } from "../common/task_runners.ts";
@@ -64,6 +65,9 @@ export const cluster = command({
     };
     const level = ["--log-level", flags["log-level"]];
     const memory = await memoryFlags(flags.nodes, terminal.variables());
+    const { machineMemoryBytes } = await import("../../storage/env/real/process.ts");
+    const shortage = await memoryNote(flags.nodes, terminal, machineMemoryBytes());
+    if (shortage !== null) terminal.err(`denamo cluster: ${shortage}\n`);
     const inUse: number[] = [];
     const reserved: number[] = [];
     const free = (first: number, taken: readonly number[] = []) =>
@@ -124,6 +128,25 @@ async function fetchLetters(nodes: readonly LocalNode[], context: Context): Prom
   await using client = await context.connect(nodes.find((node) => node.isRunning)!.address);
   const { members } = await client.admin("ring", {});
   return new Map(members.map((member) => [member.address, letterOfMember(member)]));
+}
+
+/** Returns a warning if the nodes together may use more than `machineBytes`, and otherwise null. */
+export async function memoryNote(
+  nodes: number,
+  terminal: Terminal,
+  machineBytes: number | null,
+): Promise<string | null> {
+  if (machineBytes === null) return null;
+  const { commandSettings, filePath } = await import("../common/config.ts");
+  const { defaultMemoryBytes } = await import("../../actors/node/memory.ts");
+  // With a configuration file, each node chooses its default as if it had the machine for itself.
+  const sharers = filePath(terminal) === "" ? nodes : 1;
+  const memoryMiB = commandSettings(terminal).config.memory ??
+    defaultMemoryBytes(machineBytes, sharers) / 2 ** 20;
+  const machineMiB = Math.floor(machineBytes / 2 ** 20);
+  if (nodes * memoryMiB <= machineMiB) return null;
+  return `${nodes} × ${memoryMiB} MiB exceed the ${machineMiB} MiB of this machine or container, so a node may be ` +
+    "killed under load; use fewer nodes, or a lower DENAMO_MEMORY";
 }
 
 /** Says why the cluster has other ports than the user expects, or why its ports are a bad choice. */
