@@ -1,21 +1,27 @@
 /**
  * Follows the tutorial in an empty directory outside the checkout. Its code and commands must work as written; only the
- * port numbers are replaced.
+ * port numbers are replaced. The page on CRDTs, which begins with the tutorial's setup, is followed in the same way.
  */
 
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import toolsJson from "../../deno.json" with { type: "json" };
 import { freePorts, outputOf, ROOT, Running, Scratch, until } from "../helpers/harness.ts";
 
 const PAGE = Deno.readTextFileSync(new URL("cli/docs/start/tutorial.md", ROOT));
+const FILES = filesOf(PAGE);
+
 /** Maps each file that the page tells the reader to save to the next block of code. */
-const FILES = new Map(
-  Array.from(
-    PAGE.matchAll(/Save\s+this\s+as\s+`(.+?)`[^]*?^```.+\n([^]*?)^```/gm),
-    ([, name, code]) => [name!, code!],
-  ),
-);
+function filesOf(page: string): Map<string, string> {
+  const matches = page.matchAll(/Save\s+this\s+as\s+`(.+?)`[^]*?^```.+\n([^]*?)^```/gm);
+  return new Map(Array.from(matches, ([, name, code]) => [name!, code!]));
+}
+
+/** Replaces the ports of the tutorial's nodes with those that begin at `firstPort`. */
+function withNodePorts(code: string, firstPort: number): string {
+  return code.replaceAll(/:300(\d)/g, (_, n) => `:${firstPort + Number(n) - 1}`);
+}
 
 /** Creates the tutorial's project next to a link to this checkout, and returns its folder. */
 function createProject(parent: string, edit = (code: string) => code): string {
@@ -55,8 +61,7 @@ Deno.test("the tutorial's shop streams its cart while a node is killed, and outl
   using scratch = new Scratch();
   const cwd = createProject(
     scratch.path,
-    (code) =>
-      code.replace("8000", `${shopPort}`).replaceAll(/:300(\d)/g, (_, n) => `:${nodePort + Number(n) - 1}`),
+    (code) => withNodePorts(code.replace("8000", `${shopPort}`), nodePort),
   );
   const url = `http://127.0.0.1:${shopPort}/carts/ann`;
   const add = (line: number, body: string) =>
@@ -98,3 +103,18 @@ for (const hasTask of [true, false]) {
     assertEquals(await outputOf(cwd, "env", path, "sh", "-ec", hints.join("\n")), "OK\nbar");
   });
 }
+
+Deno.test("the program on the page about CRDTs prints what its comments say", async () => {
+  const files = filesOf(Deno.readTextFileSync(new URL("cli/docs/develop/crdts.md", ROOT)));
+  const port = freePorts(1)[0]!;
+  using scratch = new Scratch();
+  const cwd = createProject(scratch.path);
+  for (const [name, code] of files) Deno.writeTextFileSync(`${cwd}/${name}`, withNodePorts(code, port));
+  await outputOf(cwd, Deno.execPath(), "add", toolsJson.imports.yjs);
+  await using _cluster = await startCluster(cwd, port);
+  const comments = files.get("try.ts")!.matchAll(/^console\.log.* \/\/ (.*)/gm);
+  assertEquals(
+    await outputOf(cwd, Deno.execPath(), "run", "--quiet", "--check", "-A", "try.ts"),
+    Array.from(comments, ([, line]) => `${line}\n`).join(""),
+  );
+});
