@@ -1,6 +1,6 @@
 /**
  * Tests the shipped HAProxy configuration, with TLS and a user as in `cli/docs/operate/tls.md`. No request through
- * HAProxy may fail after a node has been killed, or during a rolling restart.
+ * HAProxy may fail after a node has been killed, or during a rolling restart, and none may wait for a frozen node.
  */
 
 import { Redis } from "ioredis";
@@ -19,6 +19,12 @@ import {
   until,
 } from "../../helpers/harness.ts";
 
+/**
+ * A client that has not left a frozen node after this time fails the test. HAProxy's checks take up to nine seconds,
+ * and the rest is a margin for a busy machine.
+ */
+const RECOVERY_MS = 12_000;
+
 /** Starts HAProxy with the shipped file, in which only addresses and the directory are replaced. */
 function haproxy(directory: string, port: number, redisPorts: number[], httpPorts: number[]): Running {
   const settings = Deno.readTextFileSync(new URL("cli/conf/haproxy.cfg", ROOT))
@@ -32,43 +38,70 @@ function haproxy(directory: string, port: number, redisPorts: number[], httpPort
   return new Running({ program: "haproxy", args: ["-db", "-f", `${directory}/haproxy.cfg`] });
 }
 
-Deno.test({
-  name:
-    "behind HAProxy, no request of a program with one address and a password fails after a node is killed",
-  ignore: !isInstalled("haproxy"),
-  async fn() {
-    using scratch = new Scratch();
-    const { path } = scratch;
-    const names = "node1.example,node2.example,node3.example";
-    assertEquals(
-      await new Running({ args: [...denoRun(), "certificate", "new", names], cwd: path }).ended,
-      0,
-    );
-    const secret = newSecret();
-    Deno.writeTextFileSync(`${path}/secret`, secret, { mode: 0o600 });
-    Deno.writeTextFileSync(`${path}/denamo.json`, JSON.stringify({ secret: { path: `${path}/secret` } }));
-    const secretFlags = ["--config-path", `${path}/denamo.json`];
-    const [port, redisPorts, httpPorts] = [freePorts(1)[0]!, freePorts(3), freePorts(3)];
-    await using fleet = await Fleet.start({
+/** Starts three nodes that have certificates and a user, and HAProxy in front of them. */
+async function startBehindHaproxy() {
+  await using stack = new AsyncDisposableStack();
+  const { path } = stack.use(new Scratch());
+  const names = "node1.example,node2.example,node3.example";
+  assertEquals(
+    await new Running({ args: [...denoRun(), "certificate", "new", names], cwd: path }).ended,
+    0,
+  );
+  const secret = newSecret();
+  Deno.writeTextFileSync(`${path}/secret`, secret, { mode: 0o600 });
+  Deno.writeTextFileSync(`${path}/denamo.json`, JSON.stringify({ secret: { path: `${path}/secret` } }));
+  const secretFlags = ["--config-path", `${path}/denamo.json`];
+  const [port, redisPorts, httpPorts] = [freePorts(1)[0]!, freePorts(3), freePorts(3)];
+  const fleet = stack.use(
+    await Fleet.start({
       connect: { secrets: [secret] },
       flags: (index) => [
         ...secretFlags,
         ...["--resp-port", `${redisPorts[index]}`, "--http-port", `${httpPorts[index]}`],
         ...["--http-certificate", `${path}/node1.example.pem`, "--http-key", `${path}/node1.example.key`],
       ],
-    });
-    const added = await denamo([
-      "user",
-      "add",
-      "default",
-      `${path}/user`,
-      "-p",
-      `${fleet.ports[0]}`,
-      ...secretFlags,
-    ]);
-    assertEquals(added.code, 0, added.err);
-    const { password } = JSON.parse(Deno.readTextFileSync(`${path}/user`));
-    await using proxy = haproxy(path, port, redisPorts, httpPorts);
+    }),
+  );
+  const added = await denamo([
+    "user",
+    "add",
+    "default",
+    `${path}/user`,
+    "-p",
+    `${fleet.ports[0]}`,
+    ...secretFlags,
+  ]);
+  assertEquals(added.code, 0, added.err);
+  const { password } = JSON.parse(Deno.readTextFileSync(`${path}/user`));
+  const proxy = stack.use(haproxy(path, port, redisPorts, httpPorts));
+
+  const resources = stack.move();
+  return {
+    fleet,
+    port,
+    password,
+    /** Waits until HAProxy has logged a line that contains `text`. */
+    logged: (text: string) => until(text, () => proxy.err.some((line) => line.includes(text))),
+    /** Connects to a node through HAProxy. By default, ioredis has no timeout and resends unanswered commands. */
+    connectTo: (index: number) =>
+      until(`a connection to node${index + 1}`, async () => {
+        const redis = new Redis({ host: "127.0.0.1", port, password }).on("error", () => {});
+        resources.defer(() => redis.disconnect());
+        if ((await redis.info()).includes(`tcp_port:${redisPorts[index]}\r`)) return redis;
+        redis.disconnect();
+        return null;
+      }),
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  };
+}
+
+Deno.test({
+  name:
+    "behind HAProxy, no request of a program with one address and a password fails after a node is killed",
+  ignore: !isInstalled("haproxy"),
+  async fn() {
+    await using cluster = await startBehindHaproxy();
+    const { fleet, port, password, logged } = cluster;
 
     /** Like a request to a PHP program: it opens its own connection, and repeats nothing. */
     const request = async (key: string) => {
@@ -90,7 +123,6 @@ Deno.test({
     const round = async (count: number) => {
       for (let key = 0; key < 9; key++) assertEquals((await request(`k${key}`)).count, count);
     };
-    const logged = (text: string) => until(text, () => proxy.err.some((line) => line.includes(text)));
 
     await allServe();
     await round(1);
@@ -102,6 +134,50 @@ Deno.test({
     await logged("node1 is UP");
     await allServe();
     await round(4);
+  },
+});
+
+for (const isStopping of [false, true]) {
+  Deno.test({
+    name: `behind HAProxy, a client without a timeout leaves a node that freezes while it is ${
+      isStopping ? "stopping" : "ready"
+    }`,
+    ignore: !isInstalled("haproxy"),
+    async fn() {
+      await using cluster = await startBehindHaproxy();
+      const server = cluster.fleet.servers[0]!;
+      const redis = await cluster.connectTo(0);
+      await redis.set("session", "alice");
+      if (isStopping) {
+        server.signal("SIGTERM");
+        await cluster.logged("code: 503");
+      }
+      server.signal("SIGSTOP");
+      let reply: string | null = null;
+      redis.get("session").catch(String).then((value) => reply = value);
+      assertEquals(await until("the reply of another node", () => reply, RECOVERY_MS), "alice");
+    },
+  });
+}
+
+Deno.test({
+  name: "behind HAProxy, a Redis client loses no reply during a rolling restart",
+  ignore: !isInstalled("haproxy"),
+  async fn() {
+    await using cluster = await startBehindHaproxy();
+    const { fleet } = cluster;
+    for (const index of fleet.places) {
+      const redis = await cluster.connectTo(index);
+      let isStopped = false;
+      // If a reply were lost, ioredis would resend the command, and the counter would skip a number.
+      const count = async (key: string) => {
+        for (let expected = 1; !isStopped; expected++) assertEquals(await redis.incr(key), expected);
+      };
+      const counters = ["a", "b", "c"].map((name) => count(`${name}${index}`));
+      await Promise.all([...counters, fleet.stop(index).finally(() => isStopped = true)]);
+      await fleet.boot(index);
+      await fleet.whole();
+    }
   },
 });
 
