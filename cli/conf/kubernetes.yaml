@@ -65,7 +65,8 @@ spec:
             - { name: DENAMO_RESP_PLAINTEXT, value: "true" }
             - { name: DENAMO_MEMORY, value: "1024" }
           resources: { requests: { memory: 1280Mi }, limits: { memory: 1280Mi } }
-          readinessProbe: { httpGet: { path: /readyz, port: 9001 }, timeoutSeconds: 3 }
+          # With the default period of 10 s, a frozen pod would get new connections for half a minute.
+          readinessProbe: { httpGet: { path: /readyz, port: 9001 }, periodSeconds: 3, timeoutSeconds: 3 }
           livenessProbe: { httpGet: { path: /healthz, port: 9001 }, timeoutSeconds: 10 }
           volumeMounts: [{ name: data, mountPath: /var/lib/denamo }, { name: tmp, mountPath: /tmp }]
       volumes: [{ name: tmp, emptyDir: {} }] # the program caches its compiled code there
