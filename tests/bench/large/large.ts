@@ -14,7 +14,7 @@ import { type DataPlan, Documents } from "./documents.ts";
 import { KeptTables } from "./kept_tables.ts";
 import { countKeys, loadLevelPlan, type TableShape } from "./level_plan.ts";
 import { makeWorkDirectory, SmallPageCache } from "./machine.ts";
-import { outage } from "./outage.ts";
+import { outage, outageWithFullList } from "./outage.ts";
 import * as scenes from "./scenes.ts";
 import { figure, LargeStage } from "./stage.ts";
 import { Kvrocks, LargeCluster, type LargeSubject, MEMBERS } from "./subjects.ts";
@@ -29,6 +29,7 @@ const SCENES: Scenes<LargeCluster> = {
   "start": scenes.start,
   "reads": scenes.reads,
   "outage": outage,
+  "outage-full-list": outageWithFullList,
   "compaction": scenes.compaction,
   "overwrite": scenes.overwriteInCycles,
   "compression": scenes.compression,
@@ -65,7 +66,7 @@ export const LARGE_FLAGS = {
   missed: withDefault(
     kind.integer(1_000, 1e7),
     30_000,
-    "outage: the overwrites that the stopped node misses",
+    "outage, outage-full-list: the overwrites that the stopped node misses",
   ),
   moving: optional(kind.number(1, 1e6), "join: the seconds after which the join is abandoned"),
   background: optional(kind.integer(1, 1e6), "join: the MiB a second of `denamo background --limit`"),

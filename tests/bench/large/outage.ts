@@ -1,6 +1,7 @@
 /**
- * The scene `outage` of `deno task bench large`: one of three nodes is stopped, as for an upgrade, misses overwrites,
- * and catches up on an otherwise idle cluster. This happens twice: with room for all hints, and with full hints.
+ * The scenes `outage` and `outage-full-list` of `deno task bench large`: one of three nodes is stopped, as for an
+ * upgrade, misses overwrites, and catches up on an otherwise idle cluster. In the first scene, the other nodes list the
+ * keys that it has missed. In the second, their lists are full, so anti-entropy must search for every key.
  */
 
 import type { NodeStatus } from "../../../actors/messages/operator_protocol.ts";
@@ -13,14 +14,14 @@ import { MEMBERS } from "./subjects.ts";
 
 const STAYING = MEMBERS.slice(0, -1);
 const ABSENT = MEMBERS.at(-1)!;
-/** The limits for catching up with room for all hints, and with full hints. */
-const HINTED_GOALS = { seconds: 30, kilobytesPerWrite: 100 };
-const FULL_GOALS = { megabytesPerWrite: 2.2, repairsPerKey: 1.2 };
-/**
- * In the second outage, a node's hints are full at this size. Filling the real limit would take half a gigabyte of
- * writes, and their delivery and compaction would hide the cost of the writes that have left no hint.
- */
-const SMALL_HINTS_BYTES = 128 * 1024;
+/** The limits for catching up from the lists of missed keys. Without a search, anti-entropy repairs no keys. */
+const LISTED_GOALS = { seconds: 30, kilobytesPerWrite: 100, repairs: 0 };
+/** The goal for the time applies only to outages of at most this many writes. */
+const SHORT_OUTAGE_WRITES = 30_000;
+/** The limits for catching up by anti-entropy alone. */
+const SEARCH_GOALS = { megabytesPerWrite: 2.2, repairsPerKey: 1.2 };
+/** The cost of a write is measured over at most this many writes, so that a long outage needs no longer preparation. */
+const SAMPLE_WRITES = 15_000;
 /** How long the idle cluster is measured, to show how much of the costs is unrelated background work. */
 const IDLE_S = 3;
 
@@ -28,77 +29,71 @@ const IDLE_S = 3;
 interface CatchUp {
   /** The time from its start until it no longer reported `catching-up`, and all nodes had compared all partitions. */
   readonly seconds: number;
-  /** The costs until all hints were delivered, too. */
+  /** The costs until all listed keys and hints were delivered, too. */
   readonly costs: PeriodCosts;
-  /** The hints that waited for the node. */
-  readonly hints: number;
   /** The keys that anti-entropy has repaired, summed over the nodes. */
   readonly repairs: number;
 }
 
 export async function outage(stage: LargeStage): Promise<void> {
-  await withRoomForHints(stage);
-  await stage.subject.stop();
-  await withFullHints(stage);
-}
-
-async function withRoomForHints(stage: LargeStage): Promise<void> {
-  const missed = chooseKeys(stage);
-  const half = Math.floor(missed.length / 2);
-  print(`  ${figure(missed.length)} missed overwrites, with room for their hints:`);
+  const missed = chooseKeys(stage, stage.parts.missedWrites);
+  const sample = Math.min(SAMPLE_WRITES, Math.floor(missed.length / 2));
+  print(`  ${figure(missed.length)} missed overwrites:`);
   await stage.subject.start();
   await settle(stage);
-  await overwrite(stage, chooseKeys(stage, 2 / 3)); // the code is compiled, and indexes and filters are loaded
-  const allUp = await overwrite(stage, chooseKeys(stage, 1 / 2));
+  // Warm up, so that the code is compiled, and indexes and filters are loaded.
+  await overwrite(stage, chooseKeys(stage, 4 / 3 * sample));
+  const allUp = await overwrite(stage, chooseKeys(stage, sample));
   await stopOne(stage);
-  await overwrite(stage, missed.slice(half)); // the code for hints is compiled
-  const oneDown = await overwrite(stage, missed.slice(0, half));
-  printCosts(`write with all nodes up, at ${figure(half / allUp.seconds)}/s`, half, allUp);
-  printCosts(`write with one node down, at ${figure(half / oneDown.seconds)}/s`, half, oneDown);
+  await overwrite(stage, missed.slice(0, sample)); // the code for an absent owner is compiled
+  const oneDown = await overwrite(stage, missed.slice(sample, 2 * sample));
+  await overwrite(stage, missed.slice(2 * sample));
+  printCosts(`write with all nodes up, at ${figure(sample / allUp.seconds)}/s`, sample, allUp);
+  printCosts(`write with one node down, at ${figure(sample / oneDown.seconds)}/s`, sample, oneDown);
   const ratio = oneDown.cpuS / allUp.cpuS;
   print(`    With one node down, a write costs ${figure(ratio)} times the CPU time (${atMost(ratio, 1)}).`);
 
   const { seconds, costs, repairs } = await catchUp(stage);
   const kilobytes = costs.readBytes / 1000 / missed.length;
   printCosts("missed write", missed.length, costs);
-  print(`    Caught up after ${figure(seconds)} s (${atMost(seconds, HINTED_GOALS.seconds)}).`);
+  const timeGoal = missed.length <= SHORT_OUTAGE_WRITES ? ` (${atMost(seconds, LISTED_GOALS.seconds)})` : "";
+  print(`    Caught up after ${figure(seconds)} s${timeGoal}.`);
   print(
     `    ${figure(kilobytes)} kB read per missed write (${
-      atMost(kilobytes, HINTED_GOALS.kilobytesPerWrite)
+      atMost(kilobytes, LISTED_GOALS.kilobytesPerWrite)
     }).`,
   );
-  print(`    ${figure(repairs / missed.length)} repairs per key.`);
+  print(`    Anti-entropy repaired ${figure(repairs)} keys (${atMost(repairs, LISTED_GOALS.repairs)}).`);
   await verifyAlone(stage, missed);
 }
 
-async function withFullHints(stage: LargeStage): Promise<void> {
-  const missed = chooseKeys(stage);
-  print(`  ${figure(missed.length)} missed overwrites, of which the first fill the hints:`);
-  await stage.subject.boot(MEMBERS, { hintTargetBytes: SMALL_HINTS_BYTES });
+export async function outageWithFullList(stage: LargeStage): Promise<void> {
+  const missed = chooseKeys(stage, stage.parts.missedWrites);
+  print(`  ${figure(missed.length)} missed overwrites, while the lists of missed keys are full:`);
+  await stage.subject.boot(MEMBERS, { isListFull: true });
   await stopOne(stage);
   await overwrite(stage, missed);
-  if ((await stage.statuses()).some(({ hints }) => hints.bytes > SMALL_HINTS_BYTES)) {
-    throw new Error("the nodes have ignored the lower limit for their hints");
+  if (sum(await stage.statuses(), countListed) > 0) {
+    throw new Error("the nodes have listed missed keys, although their lists should be full");
   }
 
-  const { seconds, costs, hints, repairs } = await catchUp(stage);
-  const further = missed.length - hints;
-  const megabytes = costs.readBytes / 1e6 / further;
-  const perKey = repairs / further;
-  printCosts("further missed write", further, costs);
+  const { seconds, costs, repairs } = await catchUp(stage);
+  const megabytes = costs.readBytes / 1e6 / missed.length;
+  const perKey = repairs / missed.length;
+  printCosts("missed write", missed.length, costs);
   print(`    Caught up after ${figure(seconds)} s.`);
   print(
-    `    ${figure(megabytes)} MB read per further missed write (${
-      atMost(megabytes, FULL_GOALS.megabytesPerWrite)
+    `    ${figure(megabytes)} MB read per missed write (${
+      atMost(megabytes, SEARCH_GOALS.megabytesPerWrite)
     }).`,
   );
-  print(`    ${figure(perKey)} repairs per key (${atMost(perKey, FULL_GOALS.repairsPerKey)}).`);
+  print(`    ${figure(perKey)} repairs per key (${atMost(perKey, SEARCH_GOALS.repairsPerKey)}).`);
   await verifyAlone(stage, missed);
 }
 
-/** Returns the numbers of distinct random keys: this share of the missed writes, which cover at most half the store. */
-function chooseKeys({ parts: { data, missedWrites } }: LargeStage, share = 1): number[] {
-  const count = Math.floor(share * Math.min(missedWrites, data.keys / 2));
+/** Returns the numbers of `wanted` distinct random keys, but of at most half the store. */
+function chooseKeys({ parts: { data } }: LargeStage, wanted: number): number[] {
+  const count = Math.floor(Math.min(wanted, data.keys / 2));
   const numbers = new Set<number>();
   while (numbers.size < count) numbers.add(Math.floor(Math.random() * data.keys));
   return [...numbers];
@@ -168,21 +163,25 @@ async function catchUp(stage: LargeStage): Promise<CatchUp> {
     return !isCatchingUp && hasCompared(status, performance.now() - startedAt);
   });
   const { seconds } = meter();
-  await awaitAll(stage, "the delivery of their hints", ({ hints }) => hints.count === 0);
+  await awaitAll(stage, "their deliveries", (status) => countListed(status) + status.hints.count === 0);
   const costs = meter();
 
-  const after = await stage.statuses();
-  const growth = (of: (status: NodeStatus) => number) => sum(after, of) - sum(before, of);
+  const countRepairs = ({ repair }: NodeStatus) => repair.keysRepaired;
+  const repairs = sum(await stage.statuses(), countRepairs) - sum(before, countRepairs);
+  const listed = sum(before, countListed);
   const hints = sum(before, ({ hints }) => hints.count);
-  const delivered = growth(({ hints }) => hints.delivered);
-  const repairs = growth(({ repair }) => repair.keysRepaired);
+  print(`    ${figure(listed)} listed keys and ${figure(hints)} hints were waiting for the node.`);
   print(`    The ports were open after ${figure(openS)} s.`);
   print(
     `    In ${figure(costs.seconds)} s the nodes read ${figure(costs.readBytes / 1e9)} GB, ` +
-      `used ${figure(costs.cpuS)} s of CPU time, delivered ${figure(delivered)} of ${figure(hints)} hints, ` +
-      `and reported ${figure(repairs)} repairs.`,
+      `used ${figure(costs.cpuS)} s of CPU time, and reported ${figure(repairs)} repairs.`,
   );
-  return { seconds, costs, hints, repairs };
+  return { seconds, costs, repairs };
+}
+
+/** The number of keys in this node's list of missed keys. */
+function countListed({ repair }: NodeStatus): number {
+  return repair.missedKeys.reduce((total, { count }) => total + count, 0);
 }
 
 function sum(statuses: readonly NodeStatus[], of: (status: NodeStatus) => number): number {
