@@ -88,9 +88,18 @@ export class Events {
 
   /** Run `task` after a delay. `label` is the text of the event in the trace. */
   schedule(delayMs: number, owner: Process | null, label: string, task: () => void): Timer {
+    return this.scheduleAt(this.timeAfter(delayMs), owner, label, task);
+  }
+
+  /** The time at which a delay ends. It begins after the CPU time that the running code has used so far. */
+  timeAfter(delayMs: number): number {
+    return this.now + ((delayMs > 0 ? delayMs : 0) + this.aheadMs(this.#running));
+  }
+
+  /** Run `task` at the time `at`, which must not be in the past. */
+  scheduleAt(at: number, owner: Process | null, label: string, task: () => void): Timer {
     this.outside.onUse();
-    const delay = (delayMs > 0 ? delayMs : 0) + this.aheadMs(this.#running);
-    const event: Scheduled = { at: this.now + delay, sequence: this.#sequence++, owner, label, task };
+    const event: Scheduled = { at, sequence: this.#sequence++, owner, label, task };
     this.#heap.push(event);
     return {
       cancel: () => {

@@ -336,3 +336,36 @@ Deno.test("simulated network: a NAT drops the data of a connection that has rest
   await simulation.runFor(10);
   assertEquals([pair.heard, pair.end], [[0, 1, 2], "reset"]);
 });
+
+Deno.test("simulated network: a connection keeps its order when the sender uses simulated CPU time", async () => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const pair = await Pair.make(seed);
+    const { simulation, a, connection } = pair;
+    pair.listen();
+    // The timers that are due while the sender computes run as soon as it has finished.
+    for (const number of range(0, 100)) {
+      a.clock.after(number, () => {
+        if (number % 3 === 0) simulation.work(2.7);
+        void connection.write(unit(number));
+      });
+    }
+    await simulation.runFor(1000);
+    assertEquals(pair.heard, range(0, 100), `seed ${seed}`);
+  }
+});
+
+Deno.test("simulated network: data leaves only after the CPU time that the sender has used", async () => {
+  const pair = await Pair.make();
+  const { simulation, a, connection } = pair;
+  Object.assign(simulation.network.faults, { delayMinMs: 1, delayMaxMs: 1 });
+  pair.listen();
+  a.clock.after(0, () => {
+    void connection.write(unit(0));
+    simulation.work(10);
+    void connection.write(unit(1));
+  });
+  await simulation.runFor(10.5);
+  assertEquals(pair.heard, [0]);
+  await simulation.runFor(1);
+  assertEquals(pair.heard, [0, 1]);
+});
