@@ -22,6 +22,7 @@ export class SimulatedClock {
   /** Create a clock. It gets the simulation's true time from the event queue `events`. */
   constructor(events: Events) {
     this.#events = events;
+    Object.seal(this);
   }
 
   /** The speed of the clock relative to true time: 1 is exact, and 1.01 is 1 % too fast. */

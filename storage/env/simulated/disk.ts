@@ -61,6 +61,11 @@ export class DiskFaults {
   writeBytesPerS: number = Infinity;
   /** How long `removeInBackground` takes. */
   removeMs = 0.1;
+
+  /** Create the settings of a healthy disk. */
+  constructor() {
+    Object.seal(this);
+  }
 }
 
 /** Maps the path of each file to its bytes, and that of each directory to null. */
@@ -96,6 +101,7 @@ export class SimulatedDisk {
     this.#random = random;
     this.volume = volume;
     volume.add(this);
+    Object.seal(this);
   }
 
   /** Simulate a power failure. A random part of the unsynced changes is lost. */

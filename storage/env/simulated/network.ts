@@ -83,6 +83,7 @@ export class SimulatedNetwork {
     this.#random = random.fork("sockets");
     this.#links = new SimulatedLinks(events, random, onMessage);
     this.faults = this.#links.faults;
+    Object.seal(this);
   }
 
   /** Returns the `fetch` of a process. It never settles if the process ends first. */
@@ -107,7 +108,7 @@ export class SimulatedNetwork {
   sockets(node: string): SocketFaults {
     let faults = this.#sockets.get(node);
     if (!faults) {
-      faults = { exhaustedRate: 0, scanRate: 0 };
+      faults = Object.seal({ exhaustedRate: 0, scanRate: 0 });
       this.#sockets.set(node, faults);
     }
     return faults;

@@ -53,6 +53,10 @@ interface SimulatedMachine {
 /**
  * A simulation: machines, the network between them, and a common time.
  *
+ * Tests inject faults by setting properties of disks, volumes, clocks, links and sockets. These objects and the network
+ * are sealed, so setting an unknown property throws. Otherwise a test could pass without injecting its fault, because
+ * the compiler lets `Object.assign` add any property.
+ *
  * @example
  * ```ts
  * import { Simulation } from "./simulation.ts";

@@ -209,3 +209,23 @@ Deno.test("the trace has the last hundred events, oldest first", async () => {
     assertEquals(simulation.trace(), lines.slice(-100));
   }
 });
+
+Deno.test("simulation: setting a fault that does not exist, or on the wrong object, throws", () => {
+  const simulation = new Simulation({ seed: 1 });
+  const { network } = simulation;
+  const disk = simulation.disk("a");
+  const mistakes: Record<string, [target: object, fault: object]> = {
+    "disk": [disk, { syncMinMs: 100 }],
+    "faults of a disk": [disk.faults, { readMs: 100 }],
+    "volume": [disk.volume, { readOnly: true }],
+    "network": [network, { lossRate: 1 }],
+    "default faults of links": [network.faults, { delayMs: 100 }],
+    "link": [network.link("a", "b"), { delayMs: 100 }],
+    "loopback link": [network.link("a", "a"), { delayMs: 100 }],
+    "sockets": [network.sockets("a"), { resetRate: 1 }],
+    "clock": [simulation.clock("a"), { driftMs: 100 }],
+  };
+  for (const [name, [target, fault]] of Object.entries(mistakes)) {
+    assertThrows(() => Object.assign(target, fault), TypeError, Object.keys(fault)[0], name);
+  }
+});

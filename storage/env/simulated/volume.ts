@@ -9,6 +9,11 @@ export class SimulatedVolume {
 
   readonly #disks: { readonly usedBytes: number }[] = [];
 
+  /** Create a volume of unlimited size. */
+  constructor() {
+    Object.seal(this);
+  }
+
   /** Add a node's disk to the volume, so that its files count towards the used space. */
   add(disk: { readonly usedBytes: number }): void {
     this.#disks.push(disk);
