@@ -16,5 +16,9 @@ Deno.test("every Redis command and subcommand has a row", () => {
     .flatMap((
       [name, { subcommands = {} }],
     ) => [name, ...Object.keys(subcommands).map((subcommand) => `${name} ${subcommand}`)]);
-  assertEquals([...lacking(steps, [...SERVED_ROWS, ...STEP_ROWS]), ...lacking(others, PORT_ROWS)], []);
+  assertEquals(
+    [...lacking(steps, [...SERVED_ROWS, ...STEP_ROWS]), ...lacking(others, PORT_ROWS)],
+    [],
+    "add a row for each of these commands to tests/budgets/largest_input.ts",
+  );
 });
