@@ -91,6 +91,9 @@ function checkSet(seed: number, { addMember, removeMember, readSet } = sets): Pr
       await cluster.sleep(100); // the remove comes later, so the add cannot win by its time
       for (const [member, context] of listed.get(name)!) await removeMember(remover, name, member, context);
       for (const client of [left, right]) await addMember(client, name, "pen");
+      for (const client of [left, right]) {
+        await removeMember(client, name, "pen", listed.get(name)!.get("pen"));
+      }
     });
     for (const name of NAMES) {
       const members = await readSet(right, name);
@@ -184,6 +187,15 @@ Deno.test("during a partition, only one side can list a tag or increment a count
       ) assert(await succeeds(call(left)) !== await succeeds(call(right)), `${call} for ${name}`);
     }));
 });
+
+Deno.test("during a partition, the side with fewer replicas can fail to load a document", () =>
+  simulate(1, async ({ left, whilePartitioned }) => {
+    const codes = new Set<string>();
+    await whilePartitioned((name) =>
+      readText(left, `doc:${name}`).then(() => {}, ({ code }) => void codes.add(code))
+    );
+    assertEquals([...codes], ["quorum-unmet"]);
+  }));
 
 /** Edits a document as the page warns against: it creates a new `Y.Doc` inside `change`. */
 function editInsideChange(client: Client, key: string, author: number, edit: (text: Y.Text) => void) {

@@ -6,8 +6,12 @@ const prefixOf = (set: string) => `set:{@${encodeURIComponent(set)}}:`;
 
 export const addMember = (client: Client, set: string, member: string) =>
   client.update(prefixOf(set) + member, () => true, { merge: () => true });
-export const removeMember = (client: Client, set: string, member: string, context: Uint8Array) =>
-  client.delete(prefixOf(set) + member, { context });
+export const removeMember = async (
+  client: Client,
+  set: string,
+  member: string,
+  context: Uint8Array | undefined,
+) => context && await client.delete(prefixOf(set) + member, { context }); // not listed: nothing to remove
 
 /** Maps each member to the context that `removeMember` needs. */
 export async function readSet(client: Client, set: string): Promise<Map<string, Uint8Array>> {
