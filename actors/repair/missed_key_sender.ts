@@ -63,19 +63,21 @@ export class MissedKeySender {
     const { ring, missedKeys, budget } = this.options;
     const { mine, theirs, pause } = between(this.context, member, budget);
     try {
-      while (true) {
+      while (await missedKeys.sort(member, partition, () => pause(0))) {
         const keys = missedKeys.peek(member, partition, chunkKeys(budget.chunkBytes));
-        if (keys.length === 0) return true;
+        if (keys.length === 0) break;
         await budget.spend(keys.length * KEY_COST_BYTES);
         const placement = { partition, epoch: ring().epoch };
-        const { ok, entries, done, gcRound } = await mine.ask("treeObjects", { ...placement, keys });
+        const { entries, done, gcRound } = await mine.ask("treeObjects", { ...placement, keys });
+        if (done === 0) break; // this node may not send the partition at the moment
+        const isMerged = entries.length === 0 ||
+          await mergeInto(theirs, { ...placement, entries, gcRound }, pause);
+        if (isMerged) missedKeys.remove(member, partition, keys.slice(0, done));
+        // Pay afterwards. The budget may pause for long, and the keys could be written again in the meantime.
         await budget.spend(entries.reduce((sum, { object }) => sum + object.length, 0));
-        if (entries.length > 0 && !await mergeInto(theirs, { ...placement, entries, gcRound }, pause)) {
-          return false;
-        }
-        // The read fails only if the first key is unreadable.
-        missedKeys.remove(member, partition, keys.slice(0, ok ? done : 1));
+        if (!isMerged) return false;
       }
+      return true;
     } catch (error) {
       throwIfBug(error);
       return false;

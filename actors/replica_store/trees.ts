@@ -39,7 +39,6 @@ import {
   type Digests,
   type KeyRequest,
   NO_KEYS,
-  NO_OBJECTS,
   type Objects,
   type PartitionRange,
   type TreeStatus,
@@ -348,7 +347,8 @@ export class Trees {
   }
 
   /**
-   * Reads objects, and skips absent and damaged ones. Stops before an unreadable key, and fails if that is the first.
+   * Reads objects, and skips absent and damaged ones. Stops before an unreadable key, and fails if that is the first,
+   * which then counts as `done`.
    */
   objects(partition: number, keys: readonly Uint8Array[], gcRound: number, maxBytes = PAGE_BYTES): Objects {
     const { records } = this.parts;
@@ -359,7 +359,7 @@ export class Trees {
     for (; done < keys.length && sizeBytes < maxBytes; done++) {
       const key = keys[done]!;
       const object = records.read(partition, key);
-      if (typeof object === "string") return done === 0 ? NO_OBJECTS : { ok: true, entries, done, gcRound };
+      if (typeof object === "string") return { ok: done > 0, entries, done: Math.max(done, 1), gcRound };
       if (object === null || records.decode(object) === null) continue;
       entries.push({ key, object });
       sizeBytes += object.length;

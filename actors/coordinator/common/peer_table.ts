@@ -78,6 +78,8 @@ class PeerEntry {
   stuckSince: number | null = null;
   /** When the node's store last refused a write as unavailable; null if it never has. */
   refusedAt: number | null = null;
+  /** When the node last refused a hint because its hints were full; null if it never has. */
+  hintsFullAt: number | null = null;
 }
 
 const UNKNOWN: Readonly<PeerEntry> = new PeerEntry();
@@ -137,8 +139,12 @@ export class PeerTable implements PeerView {
     if (priority.demotionReason !== undefined) return Math.max(expectedMs, PEER_TIMEOUT_MS);
     // Penalize a node that recently refused writes, because its stale copies often cost a second round trip. It still
     // ranks ahead of a much more distant node.
-    const hasRefusedWrites = refusedAt !== null && this.clock.now() < refusedAt + RECOVERY_MS;
+    const hasRefusedWrites = this.#isRecent(refusedAt);
     return hasRefusedWrites ? 2 * expectedMs + MIN_HEDGE_MS : expectedMs;
+  }
+
+  #isRecent(time: number | null): boolean {
+    return time !== null && this.clock.now() < time + RECOVERY_MS;
   }
 
   /** How long a node will probably take to answer; Infinity if it is down, unresponsive or disconnected. */
@@ -158,6 +164,10 @@ export class PeerTable implements PeerView {
   /** Whether a node is down, silent or disconnected, so that it probably misses the writes that are sent to it. */
   readonly missesWrites = (node: NodeId): boolean =>
     this.#find(node).brokenAt !== null || !this.answers(node);
+
+  /** Whether a node has recently refused a hint or any other write, so that it will probably refuse the next hint. */
+  readonly refusesHints = (node: NodeId): boolean =>
+    this.#isRecent(this.#find(node).hintsFullAt) || this.#isRecent(this.#find(node).refusedAt);
 
   latencyMs(node: NodeId): number {
     return this.#find(node).latency.averageMs;
@@ -465,6 +475,10 @@ export class PeerTable implements PeerView {
    */
   onWriteRefused(node: NodeId): void {
     this.#entry(node).refusedAt = this.clock.now();
+  }
+
+  onHintsFull(node: NodeId): void {
+    this.#entry(node).hintsFullAt = this.clock.now();
   }
 
   onThrottled(): void {

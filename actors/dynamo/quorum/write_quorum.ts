@@ -149,11 +149,14 @@ export class WriteQuorum {
     ).sort((a, b) => weightOf(b) - weightOf(a));
   }
 
-  /** Returns the absent replicas that lack the write, and for which no fallback has stored it or is likely to. */
-  skipped(isAbsent: (node: NodeId) => boolean): readonly NodeId[] {
-    const isSkipped = (node: NodeId) => !this.#hasWrite(node) && isAbsent(node);
+  /**
+   * Returns the absent replicas that lack the write, and for which no fallback has stored it or is likely to. A
+   * fallback that has not answered yet is likely to, unless it is absent or `mayRefuse`.
+   */
+  skipped(isAbsent: (node: NodeId) => boolean, mayRefuse: (node: NodeId) => boolean): readonly NodeId[] {
+    const isKept = (node: NodeId) => this.#answerOf(node)?.ok ?? !(isAbsent(node) || mayRefuse(node));
     return this.#replicas.filter((replica) =>
-      isSkipped(replica) && this.#fallbacksOf(replica).every(isSkipped)
+      !this.#hasWrite(replica) && isAbsent(replica) && !this.#fallbacksOf(replica).some(isKept)
     );
   }
 

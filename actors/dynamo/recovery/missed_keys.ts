@@ -50,6 +50,20 @@ export class MissedKeys {
     return this.#lists.get(member)?.partitions() ?? [];
   }
 
+  /**
+   * Sorts the keys of a partition for `peek`, which would otherwise sort a million keys without a break. Awaits `pause`
+   * after each slice. Gives up and returns false if keys are added or dropped meanwhile.
+   */
+  async sort(member: NodeId, partition: number, pause: () => Promise<void>): Promise<boolean> {
+    const list = this.#lists.get(member);
+    const count = list?.count(partition);
+    for (const _ of list?.ordering(partition) ?? []) {
+      await pause();
+      if (list?.count(partition) !== count) return false;
+    }
+    return true;
+  }
+
   /** Returns the last `limit` keys of a partition, in ascending order. An index removes its last keys most cheaply. */
   peek(member: NodeId, partition: number, limit: number): Uint8Array[] {
     const page = this.#lists.get(member)?.scan({ partition, limit, limitBytes: Infinity, reverse: true });

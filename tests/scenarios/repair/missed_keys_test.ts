@@ -7,6 +7,8 @@
 import { STALLED_MS } from "../../../actors/repair/hint_wait.ts";
 import { MissedKeys } from "../../../actors/dynamo/recovery/missed_keys.ts";
 import { CatchUp } from "../../../actors/admin/catch_up.ts";
+import type { NodeId } from "../../../actors/dynamo/object/ids.ts";
+import { Partitions } from "../../../actors/replica_store/partitions.ts";
 import { EngineError } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
@@ -186,6 +188,25 @@ for (const [ailment, begin] of Object.entries(AILMENTS)) {
   });
 }
 
+for (const nodes of [4, 5]) {
+  Deno.test(`on ${nodes} nodes, keys are listed once the hints are full, so that few need a search`, () =>
+    onStage({ nodes, internals: { tuning: { hintBytes: 20_000 } } }, async (stage) => {
+      const survivors = others(nodes, AWAY);
+      await stage.cluster.stop(AWAY);
+      await stage.sleep(10_000);
+      const client = await stage.cluster.connect({ to: survivors });
+      const keys = keysOf(300);
+      for (const key of keys) await client.set(key, "x".repeat(1_000));
+      assert(await countListed(stage, survivors) > 90);
+      await stage.cluster.start(AWAY);
+      await stage.sleep(25_000);
+      await untilEqual(stage, client, keys);
+      // A coordinator learns from the first refusal that a fallback is full.
+      const searched = await sumOver(stage, others(nodes), ({ repair }) => repair.keysRepaired);
+      assert(searched <= nodes * nodes, `${searched} keys were searched for`);
+    }));
+}
+
 Deno.test("a write that misses its quorum fails, and its key is not listed", () =>
   onStage({ nodes: 3 }, async (stage) => {
     const client = await stage.cluster.connect({ to: [0] });
@@ -356,6 +377,33 @@ for (const code of ["io", "corrupt"] as const) {
     },
   );
 }
+
+testWithSubstitutes("keys stay listed while their holder may not send the partition", () => {
+  stopAntiEntropy({ sendsMissedKeys: true });
+  return onStage({ nodes: 3 }, async (stage) => {
+    await missWrites(stage);
+    {
+      using _ = replacementScope();
+      replaceMethod(Partitions.prototype, "mayCompare", () => () => false);
+      await stage.cluster.start(AWAY);
+      await stage.sleep(5_000);
+      assertEquals(await countListed(stage), KEYS.length);
+    }
+    await assertKept(stage, others(3));
+  });
+});
+
+Deno.test("a long list is sorted in slices, and the sort is abandoned if a key is added meanwhile", async () => {
+  const member = "member" as NodeId;
+  const list = new MissedKeys(Infinity);
+  const keys = keysOf(50_000);
+  for (const key of keys) list.add(member, 0, encodeUtf8(key));
+  assert(!await list.sort(member, 0, () => Promise.resolve(list.add(member, 0, encodeUtf8("~last")))));
+  let pauses = 0;
+  assert(await list.sort(member, 0, () => Promise.resolve(void pauses++)));
+  assert(pauses > 5);
+  assertEquals(list.peek(member, 0, 3).map((key) => decodeUtf8(key)), [...keys.sort().slice(-2), "~last"]);
+});
 
 /** The lists hold half of the missed keys. Whenever the member reports no catch-up, it must have all of them. */
 function catchUpWithShortLists(): Promise<void> {

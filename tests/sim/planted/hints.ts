@@ -28,7 +28,7 @@ function withHints(...more: readonly Fault[]): WrittenPlan {
 function countMissedKeys(): void {
   substituteMethod(Replication.prototype, "conclude", (original) =>
     function (this: Replication) {
-      for (const replica of this.quorum.skipped(this.messenger.peers.missesWrites)) {
+      for (const replica of this.quorum.skipped(this.messenger.peers.missesWrites, () => false)) {
         this.quorum.forget(replica);
         this.quorum.add(replica, { ok: true });
       }
