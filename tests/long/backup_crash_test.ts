@@ -4,7 +4,7 @@
  */
 
 import { type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
-import { encodeUtf8 } from "../../storage/util/bytes.ts";
+import { encodeUtf8, fromHex } from "../../storage/util/bytes.ts";
 import {
   assert,
   assertEquals,
@@ -26,6 +26,7 @@ import { resolveSettings, type Settings } from "../../actors/node/settings.ts";
 import { DirectoryError } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
 import { verifyDirectory } from "../../actors/node/offline/inspect.ts";
+import { hadStoreOnDisk } from "../../actors/node/stores.ts";
 import { FULL_TRUST, NO_TRUST } from "../../actors/dynamo/recovery/trust.ts";
 import { savedTrust } from "../../actors/node/trust_record.ts";
 
@@ -67,10 +68,9 @@ class Machine {
     const journal = await openJournal({ path }, environment);
     await loadOrCreateRing(settings, environment, journal, "127.0.0.1:3001");
     const directory = storeDirectory(path, settings.engine);
-    return {
-      journal,
-      store: await openEngine(settings.engine, { ...environment, directory, sync: "always" }),
-    };
+    const store = await openEngine(settings.engine, { ...environment, directory, sync: "always" });
+    if (!hadStoreOnDisk(journal)) await journal.setAll([["store", fromHex(store.storeId!)!]]);
+    return { journal, store };
   }
 
   /** Make a backup of an open node. */
