@@ -27,15 +27,19 @@ const KNOWN_CASES: Record<string, BulkCase> = {
     seed: 1, nodes: 1, engine: "lsm", port: "native", valueBytes: 100,
     memtableBytes: 20_000, diskBytesPerS: 190_000, fastNodes: 0, loaders: 2, depth: 128,
   },
-  "a leader whose log falls far behind the others fails no SET": {
-    seed: 1, nodes: 3, engine: "bitcask", port: "redis", valueBytes: 5_600,
-    memtableBytes: 640_000, diskBytesPerS: 1_740_000, fastNodes: 2, loaders: 14, depth: 8,
-  },
   "the one slow node of five fails no SET while the others repair it": {
     seed: 648315731, nodes: 5, engine: "lsm", port: "redis", valueBytes: 371,
     memtableBytes: 39_075, diskBytesPerS: 100_000, fastNodes: 4, loaders: 8, depth: 8,
   },
 };
+
+for (let seed = 1; seed <= 6; seed++) {
+  // deno-fmt-ignore
+  KNOWN_CASES[`a leader whose log falls far behind the others fails no SET (seed ${seed})`] = {
+    seed, nodes: 3, engine: "bitcask", port: "redis", valueBytes: 5_600,
+    memtableBytes: 640_000, diskBytesPerS: 1_740_000, fastNodes: 2, loaders: 14, depth: 8,
+  };
+}
 
 for (const port of PORTS) {
   // deno-fmt-ignore
