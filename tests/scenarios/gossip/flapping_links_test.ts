@@ -124,7 +124,8 @@ function storms({ perRound, incarnations }: Minute): string[] {
   return [
     // In each round a node sends to two others and hears from about two, and each message gets an answer.
     ...perRound.filter((count) => count > 6).map((count) => `${count.toFixed(1)} messages a round`),
-    ...incarnations.filter((incarnation) => incarnation > 3).map((incarnation) =>
+    // The minute has four cuts that are long enough for a suspicion, and the node must refute each of them.
+    ...incarnations.filter((incarnation) => incarnation > 4).map((incarnation) =>
       `incarnation ${incarnation}`
     ),
   ];

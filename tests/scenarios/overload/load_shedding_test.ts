@@ -102,7 +102,8 @@ async function overload(node: StageNode): Promise<Burst & { dropped: number; don
     slowDisks(world, 0.2);
     for (const index of [0, 1, 2]) await cluster.start(index);
     const client = await cluster.connect();
-    await until(() => client.get("k", { timeoutMs: 1_000 }).then(() => true, () => false));
+    // A node that has lost writes refuses the reads of each partition until it has repaired that partition.
+    await until(() => wrong(client, load.acknowledged, "there").then(() => true, () => false));
     const dropped = await wrong(client, load.acknowledged, "there");
     resolve({ ...load, dropped, done: await wrong(client, load.refused, "absent") });
   });

@@ -84,7 +84,7 @@ function giveBack(): Promise<void> {
     const client = await cluster.connect({ to: fallbacks });
     await client.put("k", "v");
     assertEquals((await client.get("k")).texts(), ["v"], "a read finds it while all primaries are away");
-    await until(async () => await held(stage, fallbacks) === 3); // one for each owner
+    await until(async () => await held(stage, fallbacks) === 2); // one on each fallback
     for (const index of primaries) await cluster.start(index);
     await until(async () => await held(stage, fallbacks) === 0);
     await until(async () => await found(client, "k") === 3);
