@@ -1,5 +1,6 @@
 /** Tests of how a client chooses nodes, and of what it does when a node fails, hangs or refuses. */
 
+import type { About } from "../../actors/dynamo/gossip/node_info.ts";
 import type {
   GetOutcome,
   GetRequest,
@@ -96,6 +97,35 @@ Deno.test("a client avoids a node that says that it is slow, unless all nodes sa
     assertEquals(asked(nodes), [...expected]);
   }
 });
+
+testWithSubstitutes(
+  "a client allows more calls in flight for a slow disk, but not for a slow CPU",
+  async () => {
+    let sent = 0;
+    substituteMethod(Link.prototype, "onSent", (onSent) =>
+      function (this: Link) {
+        sent++;
+        onSent.call(this);
+      });
+    const inFlightWith = async (report: Partial<About>) => {
+      const { simulation, nodes } = await cluster(1);
+      const node = nodes[0]!;
+      node.about = { ...node.about, ...report };
+      const client = await settled(simulation, 1);
+      await slowest(simulation, 100, () => client.get("k")); // opens the flow-control window
+      await simulation.runFor(9_000); // until these successes no longer count for the limit
+      await simulation.complete(client.get("k"));
+      sent = 0;
+      node.answers.get = () => null;
+      for (let n = 0; n < 200; n++) client.get(`k${n}`).catch(() => {});
+      await simulation.runFor(100);
+      return sent;
+    };
+    const usual = await inFlightWith({});
+    assertEquals(await inFlightWith({ isSlow: true }), usual);
+    assert(await inFlightWith({ isSlow: true, hasSlowDisk: true }) > 3 * usual);
+  },
+);
 
 testWithSubstitutes(
   "a client with rare calls sends one probe for each, and none while it is idle",
