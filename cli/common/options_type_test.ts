@@ -1,7 +1,7 @@
 /** Generates `actors/node/options.ts` from the table of settings. */
 
 import { wrap } from "./paint.ts";
-import { assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { GROUPS, nest, type OptionRow, OPTIONS, switchOf } from "../../actors/node/settings_table.ts";
 
 const HEADER =
@@ -36,6 +36,7 @@ function source(): string {
   const named: string[] = [];
   const properties = Object.entries(OPTIONS).map(([path, row]) => [path, property(path, row)] as const);
   const all = nest(properties, (members, name) => {
+    assert(name in GROUPS, `add the prefix ${name} to GROUPS in actors/node/settings_table.ts`);
     const { doc, type, needs } = GROUPS[name]!;
     if (type !== undefined) named.push(`${comment(doc)}\nexport interface ${type} ${block(members)}`);
     const [byDefault, off] = needs === undefined ? ["", ""] : [". Default: none", " | undefined"];

@@ -1,17 +1,16 @@
 import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { ReplyError } from "./datatypes/reply.ts";
-import { REFUSALS } from "./refused_commands.ts";
+import { MISSING_COMMANDS, REFUSALS } from "./refused_commands.ts";
 import { COMMANDS, findCommand } from "./command_table.ts";
 import { replyBytesOf } from "./gather.ts";
 
 const words = (command: string) => command.split(" ").map(encodeUtf8);
 
 Deno.test("no Redis command is listed both as supported and as refused", () => {
-  assertEquals(
-    REFUSALS.flatMap(({ commands }) => commands).filter((name) => Object.hasOwn(COMMANDS, name)),
-    [],
-  );
+  const refused = [...REFUSALS.flatMap(({ commands }) => commands), ...MISSING_COMMANDS];
+  const supported = refused.filter((name) => Object.hasOwn(COMMANDS, name));
+  assertEquals(supported, [], "remove these commands from net/redis/refused_commands.ts");
 });
 
 Deno.test("the keys of a command are found among its arguments", () => {
