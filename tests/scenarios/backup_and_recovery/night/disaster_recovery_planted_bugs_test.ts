@@ -95,7 +95,8 @@ const BUGS: readonly { name: string; plant(): void; scenario(): Promise<void>; s
         ),
     })),
   scenario: () => scenarios.repeatAfterCrashes("memory"),
-  symptom: /is not a member/, // the kept state is gone, by which a repeated command knows that it is done
+  // The kept state, by which a repeated command knows that it is done, is gone or has lost its journal.
+  symptom: /is not a member|before-recovery-\w+ cannot be read/,
 }];
 
 for (const { name, plant, scenario, symptom } of BUGS) {
