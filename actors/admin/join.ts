@@ -7,6 +7,7 @@ import { AskError } from "../runtime/messages.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { counted, replaceAt } from "./advice.ts";
 import { CHANGE_MS, currentRing } from "./agreement.ts";
+import { JOINS_SENDER } from "./candidacy.ts";
 import { ownFreeSpace } from "./disk_usage.ts";
 import { EMPTY_ONLY, notEmpty } from "./membership_commands.ts";
 import { ASK, type Operator, type OperatorOptions } from "./options.ts";
@@ -104,7 +105,7 @@ async function joinAlone(self: Operator, known: string, replaces: NodeId | null,
   candidacy.openRequest(known, replaces);
   const outcome = await ask(self, ring, known, replaces, planned);
   // The outcome can be unknown even after a refusal: the members may still be voting on an earlier join request.
-  const isEarlierOpen = !outcome.ok && inDoubtWith !== null && !DECIDES.has(outcome.code);
+  const isEarlierOpen = !outcome.ok && inDoubtWith !== null && !await isDecisive(self, known, outcome.code);
   const isOpen = !outcome.ok && outcome.code === IN_DOUBT;
   if (!isOpen && !isEarlierOpen) await closeRequest(self);
   return outcome;
@@ -126,6 +127,18 @@ const DECIDES: ReadonlySet<string> = new Set<Refusal["code"]>([
   "was-removed",
   "already-joined",
 ]);
+
+/**
+ * Whether a refusal by `known` also settles this node's earlier requests. If both nodes are still looking for a cluster,
+ * nobody has admitted this one. It must not stay in doubt then, because that would keep all nodes from bootstrapping.
+ */
+async function isDecisive({ options, candidacy }: Operator, known: string, code: string): Promise<boolean> {
+  if (DECIDES.has(code)) return true;
+  const isJoiningToo = code === "busy" || code === JOINS_SENDER;
+  if (!isJoiningToo || !candidacy.isSeeking) return false;
+  const answer = await options.others.ask(known, "clusterState", {}, ASK.timeoutMs);
+  return answer.ok && answer.reply.members.length === 1;
+}
 
 export async function askAgain(self: Operator, retries: number): Promise<void> {
   const { context, candidacy } = self;

@@ -4,6 +4,8 @@
  */
 
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { Candidacy } from "../../../actors/admin/candidacy.ts";
+import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { Client } from "../../../net/client/client.ts";
 import { Node } from "../../../net/server/node.ts";
 import { failureOf, onStage, type Stage } from "../helpers/stage.ts";
@@ -115,6 +117,41 @@ Deno.test("if the first seed is down, new nodes refuse writes and report that th
     );
     await stage.until(() => third.put("k", "v").then(() => true, () => false));
   }));
+
+for (const victims of [[0], [1], [0, 1]]) {
+  Deno.test(`a new cluster forms although nodes [${victims}] crash before their join requests are answered`, async () => {
+    using _ = replacementScope();
+    /** The candidacy of the node that has last asked each seed. */
+    const askers = new Map<string, Candidacy>();
+    replaceMethod(
+      Candidacy.prototype,
+      "openRequest",
+      (original) =>
+        function (this: Candidacy, known, replaces) {
+          askers.set(known, this);
+          original.call(this, known, replaces);
+        },
+    );
+    for (let seed = 1; seed <= 4; seed++) {
+      askers.clear();
+      await onStage({ nodes: 1, seed }, async (stage) => {
+        // The first two nodes keep asking each other while the third seed is down.
+        for (const [from, to] of [["m4001", "m4002"], ["m4002", "m4001"]] as const) {
+          Object.assign(stage.world.network.link(from, to), { delayMinMs: 100, delayMaxMs: 100 });
+        }
+        const clients = await Promise.all(PORTS.slice(0, 2).map((port) => start(stage, port, SEEDS)));
+        await stage.until(() => victims.every((index) => !!askers.get(SEEDS[1 - index]!)?.inDoubtWith));
+        for (const index of victims) stage.world.killNode(`m${PORTS[index]}`);
+        for (const index of [...victims, 2]) clients[index] = await start(stage, PORTS[index]!, SEEDS);
+        await stage.until(async () => (await clustersOf(clients)).every((cluster) => cluster.endsWith(" 3")));
+        assertEquals(new Set(await clustersOf(clients)).size, 1);
+        for (const client of clients) {
+          await stage.until(() => client.put("k", "v").then(() => true, () => false));
+        }
+      });
+    }
+  });
+}
 
 Deno.test("the node that founded a cluster loses its disk, and does not found a second cluster", () =>
   onStage({ nodes: 1 }, async (stage) => {
