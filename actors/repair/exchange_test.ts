@@ -252,6 +252,16 @@ Deno.test("anti-entropy: a failed request ends the exchange, and the result give
   }
 });
 
+Deno.test("anti-entropy: keys that the other owner refuses do not count as repaired", async () => {
+  const [mine, theirs] = await sidesOf([1, 2, 3].map((key) => ({ key, at: "mine", n: 0 })));
+  const refusing = answering(
+    theirs,
+    (kind, _, ask) => kind === "treeMerge" ? Promise.resolve("refused") : ask(),
+  );
+  const { ok, repaired } = await meet(mine, refusing);
+  assertEquals({ ok, repaired }, { ok: false, repaired: 0 });
+});
+
 /** Waits long enough for an exchange to continue, if nothing holds it up. */
 async function aWhile(): Promise<void> {
   for (let tick = 0; tick < 100; tick++) await Promise.resolve();
