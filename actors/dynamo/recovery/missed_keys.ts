@@ -79,12 +79,13 @@ export class MissedKeys {
   /** Forgets the keys of each partition that `node`, which holds this list, no longer shares with their member. */
   prune(ring: Ring, node: NodeId): void {
     for (const [member, list] of this.#lists) {
-      for (const partition of list.partitions()) {
-        if (!isRecipient(ring, partition, node) || !isRecipient(ring, partition, member)) {
-          list.drop(partition);
-        }
-      }
-      if (list.keys === 0) this.#lists.delete(member);
+      const partitions = list.partitions();
+      const unshared = partitions.filter((partition) =>
+        !isRecipient(ring, partition, node) || !isRecipient(ring, partition, member)
+      );
+      // Dropping a partition visits each of its keys, which would block the event loop for a removed member's full list.
+      if (unshared.length === partitions.length) this.#lists.delete(member);
+      else for (const partition of unshared) list.drop(partition);
     }
   }
 }
