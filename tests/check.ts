@@ -7,6 +7,7 @@
  */
 
 import { globSync } from "node:fs";
+import { stripVTControlCharacters } from "node:util";
 import denoJson from "../deno.json" with { type: "json" };
 
 /**
@@ -71,7 +72,7 @@ await Promise.all(
     say(`${code === 0 ? "ok    " : "FAILED"} ${name} (${seconds} s)\n`);
     if (code === 0) return;
     failed.push(name);
-    say(withoutPassedTests(new TextDecoder().decode(stdout)));
+    say(withShortDiffs(withoutPassedTests(new TextDecoder().decode(stdout))));
     Deno.stderr.writeSync(stderr);
   }),
 );
@@ -81,6 +82,14 @@ Deno.exit(failed.length > 0 ? 1 : 0);
 /** Removes the list of tests that `deno test` prints before its errors. Other output stays as it is. */
 function withoutPassedTests(output: string): string {
   return output.replace(/^[^]*?\n(?=.* ERRORS )/, "");
+}
+
+/** Keeps only two unchanged lines around each change in a test's diff, which otherwise shows a whole page. */
+function withShortDiffs(output: string): string {
+  if (!output.includes(" ERRORS ")) return output;
+  const lines = output.split("\n");
+  const isUnchanged = lines.map((line) => /^ {4}(?!at )/.test(stripVTControlCharacters(line)));
+  return lines.filter((_, at) => isUnchanged.slice(Math.max(0, at - 2), at + 3).includes(false)).join("\n");
 }
 
 function say(text: string): void {

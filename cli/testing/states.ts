@@ -30,7 +30,10 @@ export const STATE: ClusterState = {
 /** The health report on a node without problems. */
 export const WELL: HealthReport = { severity: "healthy", problems: [] };
 
-/** The report of the first member. */
+/**
+ * The report of the first member, as the oldest supported release sends it. If the compiler asks for a new field here,
+ * make that field optional instead.
+ */
 export const STATUS: NodeStatus = {
   version: "0.1.0",
   node: "1".repeat(32),
