@@ -129,8 +129,8 @@ const DECIDES: ReadonlySet<string> = new Set<Refusal["code"]>([
 ]);
 
 /**
- * Whether a refusal by `known` also settles this node's earlier requests. If both nodes are still looking for a cluster,
- * nobody has admitted this one. It must not stay in doubt then, because that would keep all nodes from bootstrapping.
+ * Whether a refusal by `known` also settles this node's earlier requests. If both nodes are still looking for a
+ * cluster, nobody has admitted this one. Staying in doubt would then keep all nodes from bootstrapping.
  */
 async function isDecisive({ options, candidacy }: Operator, known: string, code: string): Promise<boolean> {
   if (DECIDES.has(code)) return true;

@@ -83,7 +83,7 @@ export class MissedKeys {
       const unshared = partitions.filter((partition) =>
         !isRecipient(ring, partition, node) || !isRecipient(ring, partition, member)
       );
-      // Dropping a partition visits each of its keys, which would block the event loop for a removed member's full list.
+      // Dropping a partition visits each of its keys. For a whole list, that would block the event loop.
       if (unshared.length === partitions.length) this.#lists.delete(member);
       else for (const partition of unshared) list.drop(partition);
     }
