@@ -19,13 +19,7 @@
 import type { Lock } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
 import { type Damage, isTransient } from "../engine/engine.ts";
-import {
-  asEngineError,
-  isExhausted,
-  keepReturned,
-  makeDurableDirectory,
-  tryRemove,
-} from "../engine/files.ts";
+import { asEngineError, isExhausted, makeDurableDirectory, retire, tryRemove } from "../engine/files.ts";
 import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
 import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";
@@ -191,8 +185,7 @@ export class Journal extends Writer {
         await this.#syncDirectory();
         this.checkAttached(); // the directory may have been replaced during the sync
       }
-      keepReturned(disk, this.pathOf(number));
-      await disk.removeInBackground(this.pathOf(number));
+      await retire(disk, this.pathOf(number));
     } catch (error) {
       this.#complete = new Map([[number, segment], ...this.#complete]);
       this.#completeBytes += sizeBytes;

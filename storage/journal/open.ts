@@ -34,7 +34,11 @@ export interface Recovered {
 
 export async function recover(options: JournalOptions, replay: Replay): Promise<Recovered> {
   const { disk, directory } = options;
-  const { numbers, obsoleteFiles } = requireSegments(disk, directory, options.companion);
+  const { numbers, late, obsoleteFiles } = requireSegments(disk, directory, options.companion);
+  for (const number of late) {
+    const path = segmentPath(directory, number);
+    options.log.warn("this segment is older than the log, so it is kept but not read", { path });
+  }
   const files = checkFiles(disk, directory, numbers);
   let records = 0;
   const counted: Replay = (record) => replay(record) && ++records > 0;
@@ -111,20 +115,29 @@ interface SegmentFile {
   expectedBytes: number | null;
 }
 
-/** Lists the segments of a journal, and changes nothing. @throws {EngineError} `corrupt` if a segment is missing */
+/**
+ * Lists the segments of a journal, and changes nothing. A segment that was put back after the journal had removed its
+ * successor is listed as `late` instead. Replaying it without the segments in between could bring deleted keys back.
+ *
+ * @throws {EngineError} `corrupt` if a segment is missing
+ */
 export function requireSegments(
   disk: Disk,
   directory: string,
   companion?: string,
-): ReturnType<typeof listSegments> {
-  const listed = listSegments(disk, directory, companion);
-  const present = new Set(listed.numbers);
-  const known = [...present, ...listed.taken, ...readRange(disk, directory)];
+): { numbers: number[]; late: number[]; obsoleteFiles: string[] } {
+  const { numbers, taken, obsoleteFiles } = listSegments(disk, directory, companion);
+  const present = new Set(numbers);
+  const range = readRange(disk, directory);
+  const known = [...numbers, ...taken, ...range];
   const last = Math.max(...known);
-  for (let number = Math.min(...known); number <= last; number++) {
+  let first = Math.min(...range.length > 0 ? range : known);
+  while (present.has(first - 1)) first--;
+  for (let number = first; number <= last; number++) {
     if (!present.has(number)) throw missingFile(segmentPath(directory, number));
   }
-  return listed;
+  const late = numbers.filter((number) => number < first);
+  return { numbers: numbers.slice(late.length), late, obsoleteFiles };
 }
 
 /** Checks the headers of all segments. @throws {EngineError} if one has a format that this release cannot read */
