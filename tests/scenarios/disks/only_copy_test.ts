@@ -6,20 +6,23 @@
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { Client } from "../../../net/client/client.ts";
-import { ENGINES } from "../../../storage/engine/engines.ts";
+import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { DiskError } from "../../../storage/env/environment.ts";
+import { equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { BACKUP, backUp, lose, parts, putBack } from "../helpers/backups.ts";
 import {
   DISK_ENGINES,
   end,
   findWrongKeys,
+  listLog,
   NODE,
   problemsOf,
   tryStart,
   without,
   withPast,
+  writePast,
 } from "../helpers/only_copy.ts";
 import { onStage, type Stage, statusOf } from "../helpers/stage.ts";
 // The commands load these modules when they run, and a simulation cannot wait for that.
@@ -242,6 +245,81 @@ const MISSING = [
   ["memory", "its oldest segment", /^data\/memory\/\d+\.seg$/, 0],
 ] as const;
 
+/**
+ * Puts the original of a file back after the node has given it up: at once, and after the store has moved on. The node
+ * must start, and not even a compaction may delete the file.
+ */
+async function putBackLate(
+  stage: Stage,
+  engine: EngineName,
+  path: string,
+  original: Uint8Array,
+): Promise<void> {
+  const disk = stage.world.disk(NODE);
+  const givenUp = await end(stage);
+  const stopAndCompact = async () => {
+    await end(stage);
+    await denamo(stage, "storage compact data");
+    stage.world.killNode(NODE);
+  };
+  for (const hasMovedOn of [false, true]) {
+    disk.restore(givenUp);
+    if (hasMovedOn) {
+      await stage.cluster.start(0);
+      const client = await stage.cluster.connect();
+      await writePast(client);
+      await client.close();
+      await stopAndCompact();
+      assert(!listLog(disk.snapshot(), engine).includes(path));
+    }
+    disk.restore(new Map(disk.snapshot()).set(path, original));
+    await stage.cluster.start(0);
+    await stopAndCompact();
+    const copies = [...disk.snapshot()].filter(([name]) => name.startsWith(path));
+    // A start cuts the end records off the newest segment.
+    const isOriginal = (bytes: Uint8Array | null) =>
+      equalBytes(bytes!.subarray(0, original.length - 64), original.subarray(0, -64));
+    assert(copies.some(([, bytes]) => isOriginal(bytes)), `the file was deleted (moved on: ${hasMovedOn})`);
+  }
+}
+
+for (const engine of DISK_ENGINES) {
+  Deno.test(`the original of a truncated segment is never deleted once it is put back (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      const files = await end(stage, "kill");
+      const path = listLog(files, engine).at(-2)!;
+      const original = files.get(path)!;
+      stage.world.disk(NODE).restore(new Map(files).set(path, original.slice(0, original.length >> 2)));
+      await stage.cluster.start(0);
+      await findWrongKeys(stage, acknowledged);
+      await untilLoss(stage);
+      await putBackLate(stage, engine, path, original);
+    }));
+
+  for (const flaw of ["a truncated log", "a loss that was not accepted"]) {
+    Deno.test(`a node that is restored from a backup with ${flaw} serves, and reports the loss (${engine})`, () =>
+      withPast({ engine }, async (stage, acknowledged) => {
+        const disk = stage.world.disk(NODE);
+        if (flaw !== "a truncated log") {
+          stage.world.environment(NODE).disk.open(MARKER, { write: true, create: true }).close();
+        }
+        await denamo(stage, `backup ${BACKUP}`);
+        lose(stage, 0);
+        if (flaw === "a truncated log") {
+          const files = disk.snapshot();
+          const hasValue = (path: string) =>
+            new TextDecoder("latin1").decode(files.get(path)!).includes("value 3");
+          const path = pathsIn(files, /\.seg$/).findLast(hasValue)!;
+          disk.restore(new Map(files).set(path, files.get(path)!.slice(0, 200)));
+        }
+        await denamo(stage, `restore --all ${BACKUP} data`);
+        await stage.cluster.start(0);
+        assert((await findWrongKeys(stage, acknowledged)).length < acknowledged.size / 2);
+        await untilLoss(stage);
+      }));
+  }
+}
+
 for (const [engine, what, pattern, index] of MISSING) {
   Deno.test(`a single node does not start without ${what}, until it is put back or given up (${engine})`, () =>
     withPast({ engine }, async (stage, acknowledged) => {
@@ -266,16 +344,7 @@ for (const [engine, what, pattern, index] of MISSING) {
       await stage.sleep(2_000);
       assert((await findWrongKeys(stage, acknowledged)).length < acknowledged.size / 2);
 
-      // The file turns up after it was given up. Not even a compaction may delete it.
-      const kept = await end(stage);
-      if (!kept.has(path) && what !== "a table") return; // the log has moved on, and no longer fits the segment
-      disk.restore(new Map(kept).set(path, files.get(path)!));
-      await stage.cluster.start(0);
-      await end(stage);
-      await denamo(stage, "storage compact data");
-      const copies = [path, `${path}.damaged`].map((name) => disk.snapshot().get(name));
-      const original = files.get(path)!;
-      assert(copies.some((bytes) => bytes && bytes.length >= original.length - 64), "the file was deleted");
+      await putBackLate(stage, engine, path, files.get(path)!);
     }));
 
   if (what === "a table") continue;
