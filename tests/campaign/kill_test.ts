@@ -9,6 +9,8 @@ import type { VictimBug } from "./kill_victim.ts";
 import { type SystemCall, whyNotTraced } from "./strace.ts";
 
 const KILLS = 60;
+/** Only about one kill in 25 hits a rename that replaces a file. A campaign ends at its first violation. */
+const MAX_KILLS_FOR_BUG = 500;
 const LANES = 4;
 
 const obstacle = await whyNotTraced();
@@ -49,7 +51,7 @@ for (const [bug, calls] of IS_DAY ? PLANTED.slice(0, 1) : PLANTED) {
       assertEquals(obstacle, null);
       const { violations } = await killCampaign({
         engine: "memory",
-        kills: KILLS,
+        kills: MAX_KILLS_FOR_BUG,
         lanes: LANES,
         seed: 1,
         calls,
