@@ -339,6 +339,18 @@ Deno.test("put: a second coordinator is tried if the first has not answered for 
   assertEquals(tries(true, new Uint8Array(2 ** 20)), { ms: 1_150, isProbed: true });
 });
 
+Deno.test("put: a second coordinator gets three times as long as the first, unless it has sent nothing at all", () => {
+  for (const [isSilent, expectedMs] of [[false, 1_200], [true, 150]] as const) {
+    const { put, peers, forwarded, world } = begin([...OTHERS, "01".repeat(16)]);
+    while (forwarded.length < 3 && world.now < 5_000) {
+      world.now++;
+      for (const node of isSilent ? OTHERS.slice(0, 1) : OTHERS) peers.onHeard(node);
+      put.onTick(world.now);
+    }
+    assertEquals(world.now, 400 + expectedMs);
+  }
+});
+
 Deno.test("put: the last possible coordinator gets more time to answer, because no other one can take over", () => {
   const { put, world } = begin([OTHERS[0]!]);
   put.onTick(PEER_TIMEOUT_MS - 1);

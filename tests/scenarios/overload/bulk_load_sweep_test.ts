@@ -41,6 +41,14 @@ for (let seed = 1; seed <= 6; seed++) {
   };
 }
 
+for (const seed of [1, 220329275]) {
+  // deno-fmt-ignore
+  KNOWN_CASES[`a write is not passed on to the fallbacks while all its owners compact (seed ${seed})`] = {
+    seed, nodes: 5, engine: "lsm", port: "native", valueBytes: 1_345,
+    memtableBytes: 65_780, diskBytesPerS: 100_000, fastNodes: 0, loaders: 15, depth: 1,
+  };
+}
+
 for (const port of PORTS) {
   // deno-fmt-ignore
   KNOWN_CASES[`eight ${port} clients share a key beside a load, and no write fails`] = {
