@@ -5,6 +5,7 @@ import type { Disk, DiskFile } from "./env/environment.ts";
 import { sleep } from "./env/sleep.ts";
 import { diskWith, fileWith } from "./env/wrapped_disk.ts";
 import { openJournal } from "./journal/journal.ts";
+import { isRangeFile } from "./journal/segment_range.ts";
 import { ENGINES } from "./testing/engines.ts";
 import type { EngineLocation, EngineSubject } from "./testing/subject.ts";
 import { simulatedWorld } from "./testing/worlds.ts";
@@ -133,16 +134,25 @@ for (const subject of Object.values(ENGINES)) {
     }));
 }
 
+/** Waits for no removal, and takes longest to remove the oldest segment. */
+const removeUnawaited: Remove = ({ disk, clock }, path) => {
+  const delayMs = path.endsWith("01.seg") ? REMOVE_MS : 0;
+  void sleep(clock, delayMs).then(() => disk.removeInBackground(path));
+  return Promise.resolve();
+};
+
 for (const subject of [ENGINES.memory, ENGINES.bitcask]) {
-  Deno.test(`${subject.name}, planted bug is caught: the directory is synced before the name is gone`, async () => {
-    // Nothing waits for the threads, and the one that removes the oldest segment is the slowest.
-    const unawaited: Remove = ({ disk, clock }, path) => {
-      const delayMs = path.endsWith("01.seg") ? REMOVE_MS : 0;
-      void sleep(clock, delayMs).then(() => disk.removeInBackground(path));
-      return Promise.resolve();
+  Deno.test(`${subject.name}, planted bug is caught: the directory is synced before the name is gone, and records no range`, async () => {
+    const withoutRange: Remove = (place, path) => {
+      const { disk, directory } = place;
+      for (const name of disk.list(directory).filter(isRangeFile)) disk.remove(`${directory}/${name}`);
+      return removeUnawaited(place, path);
     };
-    await assertRejects(() => cutPower(subject, unawaited), Error, "02.seg is missing");
+    await assertRejects(() => cutPower(subject, withoutRange), Error, "02.seg is missing");
   });
+
+  Deno.test(`${subject.name}: a segment that outlives its successor revives nothing, because it is outside the range`, () =>
+    cutPower(subject, removeUnawaited));
 }
 
 for (const reader of ["verify", "copyTo"] as const) {
