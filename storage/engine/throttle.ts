@@ -19,6 +19,7 @@
  *  4. **An urgent write does not wait**, except at the hard limit. Concurrent writes to the same key queue behind each
  *     other before they reach the engine, so their waits would add up beyond their deadlines. Only the sender knows how
  *     long a call has already waited, so the sender marks a write as urgent (`actors/coordinator/common/resend.ts`).
+ *     At the hard limit, it counts as lighter than it is, so that it goes before the fresh writes of the same load.
  *
  * @module
  */
@@ -36,6 +37,11 @@ const MIN_WAIT_MS = 100;
  * that creates its version, and again at the other replicas.
  */
 const MAX_WAIT_MS = 1_750;
+/**
+ * At the hard limit, a write must leave room for lighter ones. An urgent write leaves only this share of that room.
+ * Otherwise it would compete with fresh writes for each flush, and could keep losing until its sender gives up.
+ */
+const URGENT_RESERVE_SHARE = 1 / 2;
 /** A change takes about this much memory besides its key and its record. */
 const CHANGE_BYTES = 64;
 /** A store counts as throttled for this long after a refusal. */
@@ -95,7 +101,8 @@ export class WriteThrottle {
     const share = Math.min(1, sizeBytes / recentBytes);
     const recentWrites = (1 - share) * this.#recentWrites + 1;
     const weight = first.isThrottleExempt ? 0 : Math.min(1, share * recentWrites);
-    const fits = sizeBytes + weight * recentBytes < backlog.roomBytes();
+    const reservedBytes = weight * recentBytes * (first.isUrgent ? URGENT_RESERVE_SHARE : 1);
+    const fits = sizeBytes + reservedBytes < backlog.roomBytes();
     const waitMs = fits ? MAX_WAIT_MS * Math.min(1, weight * backlog.pressure() ** 4) : Infinity;
     if (waitMs >= MIN_WAIT_MS) this.#refuseFor(fits && first.isUrgent ? 0 : waitMs, first);
     this.#recentWrites = recentWrites;

@@ -103,6 +103,20 @@ Deno.test("throttle: at the hard limit, light writes pass, but never use up the 
   }
 });
 
+Deno.test("throttle: at the hard limit, urgent writes go before fresh ones, and leave room for light ones", () => {
+  for (const sizeBytes of [1_000, 10_000, 1_000_000]) {
+    const { state, throttle, load, waitMs } = afterLoad(sizeBytes);
+    const { recentBytes } = throttle.backlog;
+    state.roomBytes = recentBytes;
+    assertEquals(waitMs(load), Infinity);
+    const urgent = { ...load, isUrgent: true };
+    while (state.roomBytes > 0 && waitMs(urgent) === 0) state.roomBytes -= sizeOfChanges([urgent]);
+    const leftShare = state.roomBytes / recentBytes;
+    assert(leftShare > 0.45 && leftShare < 0.55, `${leftShare}`);
+    assertEquals(waitMs(changeOf(sizeBytes / 4)), 0);
+  }
+});
+
 Deno.test("throttle: it is active for 5 s after a refusal", () => {
   const { state, throttle, load, waitMs } = afterLoad(1_000);
   state.pressure = 0.48;

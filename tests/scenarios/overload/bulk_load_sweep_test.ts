@@ -49,6 +49,14 @@ for (const seed of [1, 220329275]) {
   };
 }
 
+for (const seed of [28, 43, 531198061]) {
+  // deno-fmt-ignore
+  KNOWN_CASES[`fresh writes do not starve older ones in the burst after a compaction (seed ${seed})`] = {
+    seed, nodes: 1, engine: "lsm", port: "redis", valueBytes: 123,
+    memtableBytes: 12_831, diskBytesPerS: 100_000, fastNodes: 0, loaders: 4, depth: 32,
+  };
+}
+
 for (const port of PORTS) {
   // deno-fmt-ignore
   KNOWN_CASES[`eight ${port} clients share a key beside a load, and no write fails`] = {
