@@ -21,6 +21,9 @@
  *     long a call has already waited, so the sender marks a write as urgent (`actors/coordinator/common/resend.ts`).
  *     At the hard limit, it counts as lighter than it is, so that it goes before the fresh writes of the same load.
  *
+ * Only `lsm` has room left at its hard limit, in its memtable. At their hard limit, the other engines refuse even
+ * light and urgent writes.
+ *
  * @module
  */
 
