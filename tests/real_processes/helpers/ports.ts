@@ -41,14 +41,6 @@ export function freePorts(count: number): number[] {
   return ports;
 }
 
-/** Waits until no other test runs `denamo demo`. Two demos that start together would choose the same ports. */
-export async function lockDemoPorts(): Promise<Disposable> {
-  const path = `${tmpdir()}/denamo-demo-ports-${Deno.env.get("USER") ?? "any"}`;
-  const file = Deno.openSync(path, { write: true, create: true });
-  await file.lock(true);
-  return file;
-}
-
 function isFree(port: number): boolean {
   try {
     Deno.listen({ hostname: "127.0.0.1", port }).close();

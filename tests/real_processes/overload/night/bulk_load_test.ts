@@ -10,6 +10,7 @@ import { LIMITS } from "../../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../../storage/util/testing/assert.ts";
 import { Fleet } from "../../helpers/fleet.ts";
 import { freePorts, outputOf, Scratch, sleep } from "../../helpers/harness.ts";
+import { lockCpu } from "../../helpers/locks.ts";
 import {
   batch,
   BENCHMARK,
@@ -36,6 +37,8 @@ const HEADROOM_MIB = 112;
 const HANG_MS = 600_000;
 /** The pause between the small calls beside a load. */
 const PROBE_MS = 50;
+/** How many lines of each node's log a failure shows. */
+const LOG_LINES = 10;
 
 type Row = readonly [
   nodes: number,
@@ -142,6 +145,14 @@ async function runUnlessHanging(driver: Driver, load: BulkLoad): Promise<void> {
   await Promise.race([driver.run(load), hang.promise]).finally(() => clearTimeout(timer));
 }
 
+/** Whether each node still runs, and the end of its log. */
+function describeNodes({ servers }: Fleet): string {
+  return servers.flatMap(({ alive, err }, place) => [
+    `Node ${place + 1} ${alive ? "is running" : "has exited"}. Its log ends with:`,
+    ...err.slice(-LOG_LINES),
+  ]).join("\n");
+}
+
 for (const [index, [nodes, memory, engine, count, sizeBytes, drivers, security]] of TABLE.entries()) {
   const isSecured = security === "secured";
   const cluster = `${nodes} × ${engine}, memory ${memory}${isSecured ? ", secured" : ""}`;
@@ -150,6 +161,7 @@ for (const [index, [nodes, memory, engine, count, sizeBytes, drivers, security]]
     name: `row ${index + 1}: ${work}; ${count} values of ${sizeBytes} bytes; ${cluster}`,
     ignore: drivers.some(({ isMissing }) => isMissing),
     async fn() {
+      using _lock = await lockCpu();
       using scratch = new Scratch();
       const httpPorts = freePorts(nodes);
       const memoryFlags = memory === "default" ? [] : ["--memory", `${memory}`];
@@ -164,10 +176,11 @@ for (const [index, [nodes, memory, engine, count, sizeBytes, drivers, security]]
       const errors = new Map<string, number>();
       const load = { fleet, client, httpPorts, isSecured, directory: scratch.path, count, sizeBytes, errors };
       for (const driver of drivers) {
-        await runUnlessHanging(driver, load);
+        await runUnlessHanging(driver, load).catch((cause) => {
+          throw new Error(`${driver.name} failed.\n${describeNodes(fleet)}`, { cause });
+        });
         const kinds = [...errors].map(([kind, times]) => `${times} × ${kind}`);
-        const logs = fleet.servers.flatMap(({ err }) => err.slice(-5));
-        assert(errors.size === 0, [`${driver.name}:`, ...kinds, "The logs end with:", ...logs].join("\n"));
+        assert(errors.size === 0, [`${driver.name}:`, ...kinds, describeNodes(fleet)].join("\n"));
       }
     },
   });

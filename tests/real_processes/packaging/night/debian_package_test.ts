@@ -7,6 +7,7 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../../../st
 import { shellWord } from "../../../../storage/util/shell_word.ts";
 import { buildAllPackages, buildOwnPackage } from "../../../../cli/tools/deb/build.ts";
 import { denoRun, isInstalled, outputOf, Scratch, until } from "../../helpers/harness.ts";
+import { lockCpu } from "../../helpers/locks.ts";
 import { blocksOf, EXPORT_CONFIG, OPERATOR_PAGES } from "../../helpers/manual_commands.ts";
 import { LIMIT_MS, mayBootMachines, SystemdMachines } from "../../helpers/systemd/machines.ts";
 
@@ -331,6 +332,7 @@ Deno.test({
   ignore: MAY_SKIP && !(isInstalled("nfpm") && mayBootMachines()),
   async fn(test) {
     assert(mayBootMachines(), "this test needs DEBIAN_ROOT, ip, namespaces and a writable cgroup2");
+    using _lock = await lockCpu();
     using scratch = new Scratch();
     await using machines = new SystemdMachines(scratch.path);
     const operator = new Operator(machines);

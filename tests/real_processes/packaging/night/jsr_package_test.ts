@@ -9,7 +9,7 @@ import { PERMISSIONS, V8_FLAGS } from "../../../../cli/common/local_node.ts";
 import denoJson from "../../../../deno.json" with { type: "json" };
 import { assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { freePorts, outputOf, ROOT, Scratch, ServerProcess } from "../../helpers/harness.ts";
-import { lockDemoPorts } from "../../helpers/ports.ts";
+import { lockDemoPorts } from "../../helpers/locks.ts";
 import { StandInRegistry } from "../../helpers/jsr_registry.ts";
 import { smokeTest } from "../../helpers/smoke.ts";
 
