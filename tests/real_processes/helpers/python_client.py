@@ -9,10 +9,11 @@ import re
 import ssl
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import patch
 
 from denamo_client.api.default import batch, explain_key, get_openapi
 from denamo_client.models import Operation, OperationOp
-from httpx import RemoteProtocolError
+from httpx import HTTPTransport, RemoteProtocolError, Response
 from recipes import *
 
 step, ca, user, password, *urls = sys.argv[1:]
@@ -69,8 +70,14 @@ def use_board():
 
 
 def fill_carts():
-    """The books are added over connections that lose every other answer."""
-    answers = itertools.count()
+    """The books are added over connections that lose every other answer. The first write of each cup is held up."""
+    answers, writes = itertools.count(), itertools.count()
+    send = HTTPTransport.handle_request
+
+    def hold_up(transport, request):
+        if request.method == "PUT" and next(writes) % 2 == 0:
+            return Response(503, json={"error": {"code": "held-up", "message": "try again", "definite": True}})
+        return send(transport, request)
 
     def lose_answer(_):
         if next(answers) % 2 == 0:
@@ -80,7 +87,9 @@ def fill_carts():
     unlucky.get_httpx_client().event_hooks = {"response": [lose_answer]}
     for order in ORDERS:
         add_item(unlucky, order, "1", "book")
-        add_item(client, order, "2", "cup")
+        with patch.object(HTTPTransport, "handle_request", hold_up):
+            add_item(client, order, "2", "cup")
+    equal([list_items(client, order) for order in ORDERS], [["book", "cup"]] * len(ORDERS))
 
 
 def add_to_carts():
