@@ -125,6 +125,7 @@ Deno.test("config: a setting has the same value whether it is given as a flag, a
     "resp.host": ["127.0.0.1", "127.0.0.1"],
     "resp.plaintext": [true, "true"],
     "resp.ordered": [true, "true"],
+    "resp.splitTransactions": [true, "true"],
     "resp.cluster": [true, "true"],
     "secret.path": ["/run/secret", "/run/secret"],
     "http.port": [8080, "8080"],

@@ -21,6 +21,11 @@ export interface RedisPortOptions {
   readonly tls?: Pick<RedisTls, "secure"> | null;
   /** Whether each command waits for all earlier commands of its connection. Default false. */
   readonly isOrdered?: boolean;
+  /**
+   * Whether a transaction over several keys that is not a batch is accepted, and runs as one step per key without
+   * isolation. Default false.
+   */
+  readonly splitsTransactions?: boolean;
   /** Whether the port serves Cluster clients. Default false. */
   readonly isCluster?: boolean;
   /** A step that needs more work units than this is scheduled as long-running work. Default: `SHORT_STEP_WORK`. */
