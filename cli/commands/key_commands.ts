@@ -210,7 +210,7 @@ export const get = command({
     });
     // Print a plain value after the request's trace, because the value may not end with a line break.
     if (!printsJson(flags)) printValue(found, context);
-    return found.values.length === 0 ? EXIT.notFound : EXIT.done;
+    return found.exists ? EXIT.done : EXIT.notFound;
   },
 });
 
@@ -227,7 +227,7 @@ function printableValues(found: GetResult): Uint8Array[] {
 
 /** Returns the key's single value, or an error if the key has no value or conflicting siblings. */
 function onlyValue(found: GetResult): Uint8Array | CommandError {
-  if (found.value === undefined) return new CommandError("the key has no value", EXIT.notFound);
+  if (!found.exists) return new CommandError("the key has no value", EXIT.notFound);
   const values = printableValues(found);
   const value = values[0]!;
   // Identical siblings count as one value, because a retried write can store the same value twice.

@@ -60,15 +60,18 @@ Deno.test("set and delete replace all values, and put replaces only those that i
   ]);
 });
 
-Deno.test("get: text() returns the winner, texts() returns all values, and expiresMs says when each value expires", async () => {
+Deno.test("get: a merge receives the winner first, texts() returns all values, and expiresMs says when each value expires", async () => {
   const { simulation, nodes: [node] } = await cluster(1);
   const client = await clientOf(simulation, 1);
   const get = () => simulation.complete(client.get("k"));
   node!.answers.get = () => found();
-  assertEquals([(await get()).value, (await get()).text()], [undefined, undefined]);
+  assertEquals([(await get()).bytes(), (await get()).text()], [undefined, undefined]);
   node!.answers.get = () => ({ ...found({ text: "a" }, { text: "b", expiresMs: 99 }), winner: 1 });
   const both = await get();
-  assertEquals([both.text(), both.texts(), both.expiresMs], ["b", ["a", "b"], [null, 99]]);
+  assertEquals([both.text(([winner]) => winner), both.texts(), both.expiresMs], ["b", ["a", "b"], [
+    null,
+    99,
+  ]]);
 });
 
 Deno.test("calls on one key run one after the other, and calls on different keys at the same time", async () => {

@@ -126,7 +126,7 @@ export function refusePromise<T>(name: "change" | "merge", result: T): T {
 
 function refuseStored(reason: string): never {
   throw new DenamoError(
-    definiteFailure("bad-value", `the stored value ${reason}; read it with text() or value`),
+    definiteFailure("bad-value", `the stored value ${reason}; read it with text() or bytes()`),
   );
 }
 

@@ -36,7 +36,8 @@ export class RedisRefusal extends Error {
 
 export function nativePort(client: Client): BenchPort {
   return {
-    get: async (key, options) => (await client.get(key, options)).text(),
+    // A `put` of the initial load that failed may remain as a sibling of the `set` that repeated it.
+    get: async (key, options) => (await client.get(key, options)).text(([winner]) => winner),
     set: (key, value) => client.set(key, value),
   };
 }

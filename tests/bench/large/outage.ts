@@ -198,7 +198,7 @@ async function verifyAlone(stage: LargeStage, numbers: readonly number[]): Promi
   await forEach(numbers, IN_FLIGHT, async (number) => {
     const { key, accepts } = stage.parts.data.beginRead(number);
     const found = await client.get(key, { r: 1, sloppy: false, timeoutMs: 60_000 });
-    if (!accepts(found.text())) stale++;
+    if (!accepts(found.text(([winner]) => winner))) stale++;
   });
   if (stale > 0) throw new Error(`the node that has returned lacks ${stale} of the missed writes`);
   print("    On its own, the node returns every value that it had missed.");

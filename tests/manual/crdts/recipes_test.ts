@@ -220,7 +220,7 @@ Deno.test("a document that is created inside change grows by about 20 bytes per 
       replaceLetter(doc.getText());
       await documents.save(left, "long-lived", doc);
     }
-    const growthOf = async (key: string) => (await left.get(key)).value!.length / WRITES;
+    const growthOf = async (key: string) => (await left.get(key)).bytes()!.length / WRITES;
     const [reloaded, longLived] = [await growthOf("reloaded"), await growthOf("long-lived")];
     assert(reloaded > 15 && reloaded < 25, `${reloaded} bytes per write`);
     assert(longLived < 1, `${longLived} bytes per write`);

@@ -231,7 +231,10 @@ for (const nodes of [3, 5]) {
           for (const index of gone) {
             how === "killed" ? await cluster.start(index) : world.resumeNode(nodeName(index));
           }
-          await until(async () => (await first.get("k", { r: 3 }).catch(() => null))?.text() === "7");
+          await until(async () => {
+            const found = await first.get("k", { r: 3 }).catch(() => null);
+            return found?.text(([winner]) => winner) === "7";
+          });
           await sleep(1_000); // until all members have noticed the return
           assertEquals(await first.increment("k"), 8);
         }));

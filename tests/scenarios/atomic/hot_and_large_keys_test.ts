@@ -64,7 +64,7 @@ Deno.test("a value of 8 MiB is compared, set and read through a relay, and rewri
     const [first, next] = [1, 2].map((byte) => new Uint8Array(LIMITS.valueBytes).fill(byte));
     assert((await client.compareAndSet("k", first!, {})).isWritten);
     const refused = await client.compareAndSet("k", next!, {});
-    assert(!refused.isWritten && refused.current.value!.length === LIMITS.valueBytes);
+    assert(!refused.isWritten && refused.current.bytes()!.length === LIMITS.valueBytes);
     assert((await client.compareAndSet("k", next!, { context: refused.current.context })).isWritten);
     assertEquals(terms.length, 1);
     cluster.kill(leader);

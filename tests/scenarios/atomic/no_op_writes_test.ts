@@ -170,7 +170,7 @@ Deno.test("a put that races with a refused compare-and-set wins, although the ol
       assertEquals((await rival.compareAndSet(key, "mine")).isWritten, false);
       await putting;
       const found = await writer.get(key, { r: 3 });
-      assertEquals(found.text(), "new");
+      assertEquals(found.text(([winner]) => winner), "new");
       counts.add(found.values.length);
     }
     assertEquals(counts, new Set([1, 2]), "some puts have raced with the leader's rewrite");

@@ -55,7 +55,7 @@ class Shop {
   }
 
   async isLoggedIn(id: string): Promise<boolean> {
-    return (await this.client.get(`session:${id}`)).value !== undefined;
+    return (await this.client.get(`session:${id}`)).exists;
   }
 
   async logOut(id: string): Promise<void> {
@@ -151,8 +151,8 @@ for (const fault of Object.keys(FAULTS)) {
       for (const [id, items] of carts) {
         assertEquals(new Set((await client.get<string[]>(`cart:${id}`)).json(union)), new Set(items));
         assertEquals(
-          (await client.get(`session:${id}`, { r: 3 })).value,
-          undefined,
+          (await client.get(`session:${id}`, { r: 3 })).exists,
+          false,
           `${id} is logged in again`,
         );
       }

@@ -54,7 +54,7 @@ const REQUESTS: Record<string, Request> = {
   async put(key, n, client) {
     const { context } = await client.get(key);
     await client.put(key, `${n}`, { context });
-    return (await client.get(key)).text();
+    return (await client.get(key)).text(([winner]) => winner);
   },
   async delete(key, n, client) {
     await client.set(key, "to be deleted");
@@ -63,7 +63,7 @@ const REQUESTS: Record<string, Request> = {
   },
   async update(key, n, client) {
     await client.update<number>(key, () => n, { merge: (numbers) => Math.max(...numbers) });
-    return (await client.get(key)).text();
+    return (await client.get(key)).text(([winner]) => winner);
   },
   async list(key, n, client) {
     await client.set(`{${key}}`, `${n}`);

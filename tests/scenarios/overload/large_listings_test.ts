@@ -80,7 +80,7 @@ for (const engine of ["lsm", "bitcask", "memory"] as const) {
       await cluster.start(0);
       const reader = await cluster.connect({ to: [0] });
       for (const reverse of [true, false]) {
-        const found = (await list(reader, "{a}", reverse)).map(({ value }) => value!.length);
+        const found = (await list(reader, "{a}", reverse)).map((entry) => entry.bytes()!.length);
         assertEquals(found, reverse ? sizes.toReversed() : sizes);
       }
     }));

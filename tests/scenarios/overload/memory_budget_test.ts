@@ -105,7 +105,7 @@ Deno.test("native clients that each read half the budget at one node all get the
     await times(5, async (index) => {
       const environment = cluster.simulation!.environment(`native${index}`);
       await using client = await Client.connect(cluster.addresses[0]!, { environment, discover: false });
-      await Promise.all(KEYS.map(async (key) => assertEquals((await client.get(key)).value?.length, UNIT)));
+      await Promise.all(KEYS.map(async (key) => assertEquals((await client.get(key)).bytes()?.length, UNIT)));
     });
     assert(peakBytes() > 8 * UNIT);
   }));

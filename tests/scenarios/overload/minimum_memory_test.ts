@@ -15,7 +15,7 @@ Deno.test("least memory: twelve clients write and read the largest values at onc
     const large = Promise.all(Array.from({ length: 12 }, async (_, n) => {
       const client = await cluster.connect();
       await client.set(`large ${n}`, value);
-      assertEquals((await client.get(`large ${n}`)).value?.length, value.length);
+      assertEquals((await client.get(`large ${n}`)).bytes()?.length, value.length);
     })).finally(() => isDone = true);
     for (let n = 0; !isDone; n++) await Promise.all([small.set(`small ${n}`, "v"), sleep(10)]);
     await large;

@@ -32,7 +32,7 @@ const client = await withRetries(() => Client.connect(addresses, options));
 
 const megabyte = new Uint8Array(2 ** 20).map((_, at) => at % 251);
 await withRetries(() => client.set("big", megabyte));
-assert.deepEqual((await withRetries(() => client.get("big"))).value, megabyte);
+assert.deepEqual((await withRetries(() => client.get("big"))).bytes(), megabyte);
 await withRetries(() => client.set("big", { name: "Ann" }));
 const named = await withRetries(() => client.get<{ name: string }>("big"));
 assert.equal(named.json(([latest]) => latest)?.name, "Ann");
@@ -42,9 +42,9 @@ const addPen = (cart?: string) => cart!.slice(0, 4) + ", pen";
 await withRetries(() => client.update<string>("cart", addPen, { merge: ([latest]) => latest }));
 const trace = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const found = await withRetries(() => client.get("cart", { trace }));
-assert.equal(found.text(), "book, pen");
+assert.equal(found.text(([latest]) => latest), "book, pen");
 // @ts-expect-error: a text is not a number
-const wrong: number | undefined = found.text();
+const wrong: number | undefined = found.text(([latest]) => latest);
 const keys = new Set<string>();
 await withRetries(async () => {
   for await (const key of client.keys()) keys.add(key);
@@ -55,7 +55,7 @@ assert.deepEqual([...keys], ["cart"]);
   await using lock = await withRetries(() => client.lock("lock", { ttlMs: 20_000 }));
   assert.ok(lock.token >= 1 && !lock.signal.aborted);
   const taken = await withRetries(() => client.compareAndSet("cart", "mine"));
-  assert.equal(taken.isWritten || taken.current.text(), "book, pen");
+  assert.equal(taken.isWritten || taken.current.text(([latest]) => latest), "book, pen");
 }
 
 if (options.secrets) {
@@ -67,7 +67,7 @@ if (options.secrets) {
   const user = { user: ann.name, password: ann.password, authority: authority! };
   const url = "denamo://ann:" + ann.password + "@" + addresses + "?authority=" + encodeURIComponent(authority!);
   const reader = await withRetries(() => Client.connect(url));
-  assert.equal((await withRetries(() => reader.get("cart"))).text(), "book, pen");
+  assert.equal((await withRetries(() => reader.get("cart"))).text(([latest]) => latest), "book, pen");
   await assert.rejects(reader.set("cart", ""), { name: "DenamoError", code: "forbidden" });
   await reader.close();
   await assert.rejects(Client.connect(addresses, { ...user, password: "guess" }), /the password of user ann/);
@@ -115,7 +115,7 @@ test("values come back", async () => {
   const longTimeout = { timeoutMs: 30_000 };
   await client.setMany([["json", { a: [1] }], [Buffer.from("bytes"), Buffer.of(255)]], longTimeout);
   const [json, bytes] = await client.getMany(["json", "bytes"], longTimeout);
-  expect([json.json(), [...bytes.value]]).toStrictEqual([{ a: [1] }, [255]]);
+  expect([json.json(), [...bytes.bytes()]]).toStrictEqual([{ a: [1] }, [255]]);
   await client.close();
 }, 90_000);
 
@@ -159,7 +159,8 @@ import { Client } from "@denamo/client";
 import required from "./required.cjs";
 
 Client.connect(...JSON.parse(process.argv[2])).then(async (client) => {
-  console.log((await client.get("cart", { timeoutMs: 30_000 })).text(), client instanceof required.Client);
+  const cart = await client.get("cart", { timeoutMs: 30_000 });
+  console.log(cart.text(([latest]) => latest), client instanceof required.Client);
   await client.close();
 });
 `;
