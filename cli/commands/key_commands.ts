@@ -4,7 +4,7 @@
  * text, and `put -k foo -v bar`, the syntax of the key-value store RLDB, prints JSON.
  */
 
-import { decodeLatin1, decodeUtf8Strict, equalBytes } from "../../storage/util/bytes.ts";
+import { decodeLatin1, decodeUtf8Strict } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { type GetOptions, type PutOptions, toBytes } from "../../net/client/client_options.ts";
@@ -225,13 +225,12 @@ function printableValues(found: GetResult): Uint8Array[] {
   });
 }
 
-/** Returns the key's single value, or an error if the key has no value or conflicting siblings. */
+/** Returns the key's single value, or an error if the key has no value or has siblings. */
 function onlyValue(found: GetResult): Uint8Array | CommandError {
   if (!found.exists) return new CommandError("the key has no value", EXIT.notFound);
   const values = printableValues(found);
-  const value = values[0]!;
-  // Identical siblings count as one value, because a retried write can store the same value twice.
-  if (values.some((other) => !equalBytes(other, value))) {
+  // Equal siblings are a conflict, too: two clients that add 1 to 5 both write 6.
+  if (values.length > 1) {
     const lines = [
       `the key has ${values.length} values (siblings), because their writes did not see each other:`,
       ...values.map((bytes) => `  ${clip(asLine(bytes), SIBLING_COLUMNS)}`),
@@ -239,7 +238,7 @@ function onlyValue(found: GetResult): Uint8Array | CommandError {
     ];
     return new CommandError(lines.join("\n"), EXIT.siblings);
   }
-  return value;
+  return values[0]!;
 }
 
 function printValue(found: GetResult, { terminal }: Context): void {
@@ -387,9 +386,9 @@ export const list = command({
       const key = toBytes(entry.key);
       if (flags.json) answer(context, { ...shownBytes("key", key), ...shownFound(entry) });
       else {
-        const values = new Set(printableValues(entry).map(asLine));
+        const values = printableValues(entry).map(asLine);
         for (const value of values) terminal.out(`${asLine(key)}\t${value}\n`);
-        hasSiblings ||= values.size > 1;
+        hasSiblings ||= values.length > 1;
       }
       if (terminal.abandoned) return;
     }

@@ -105,6 +105,25 @@ Deno.test("watch prints one line for each state, goes on after siblings and a de
   });
 });
 
+Deno.test("no command prints one of two equal siblings as the value, and a context comes with both", async () => {
+  await using cluster = await Cluster.inProcess({ seed: 1, node: { partitions: 8 } });
+  const inPipe = async (line: string) => {
+    const world = Object.assign(new CliWorld(), { abandoned: true, connect: () => cluster.connect() });
+    return { code: await run(line.split(" "), world), out: world.stdout, err: world.stderr };
+  };
+  await import("../commands.ts"); // loading takes real time
+  await cluster.run(async () => {
+    for (const _ of ["ann", "bob"]) await inPipe("put {t}k 6");
+    const [got, watched] = [await inPipe("get {t}k"), await inPipe("watch {t}k")];
+    assertEquals([got.code, got.out, watched.out], [4, "", "\n"]);
+    for (const { err } of [got, watched]) assertMatch(err, /2 values \(siblings\)/);
+    for (const line of ["get {t}k", "watch {t}k", "list {t}", "set {t}k 7 --if-absent"]) {
+      const { values, context } = JSON.parse((await inPipe(`${line} --json`)).out);
+      assertEquals([values.length, typeof context], [2, "string"], line);
+    }
+  });
+});
+
 type List = (line: string, abandoned?: boolean) => Promise<[code: number, out: string, err: string]>;
 
 /** Runs `play` with a cluster that has the keys `{t}a` to `{t}c`, and a function that runs `denamo list`. */
@@ -149,7 +168,8 @@ Deno.test("list quotes bytes and tabs, shows each sibling, and prints the JSON o
 
     await Promise.all([client.put("{t}a", 9), client.put("{t}b", 2)]);
     const [code, out, err] = await list("{t}");
-    assertEquals([code, out.trimEnd().split("\n").sort()], [4, ["{t}a\t1", "{t}a\t9", "{t}b\t2", "{t}c\t3"]]);
+    assertEquals(out.trimEnd().split("\n").sort(), ["{t}a\t1", "{t}a\t9", "{t}b\t2", "{t}b\t2", "{t}c\t3"]);
+    assertEquals([code, (await list("{t}b"))[0]], [4, 4]);
     assertMatch(err, /siblings/);
     const [jsonCode, json] = await list("{t}a --json");
     const got = (await denamo("get {t}a --json", cluster)).out;
