@@ -19,7 +19,7 @@ import type { User } from "../../actors/admin_rules/users.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { type HttpRequest, refusal, tagOf } from "./http_message.ts";
+import { failed, type HttpAnswer, type HttpRequest, refusal, tagOf } from "./http_message.ts";
 import type { MemoryReservation } from "../../actors/runtime/memory_budget.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 
@@ -40,13 +40,20 @@ export interface ConditionalWrite
   readonly value: Uint8Array | null;
 }
 
-/** The result of a conditional write. `tag` is the key's entity tag afterwards; null if the key has no value. */
+/** The result of a conditional write. */
 export type ConditionalOutcome =
   | {
     readonly ok: true;
-    readonly isWritten: boolean;
+    readonly isWritten: true;
+    /** The entity tag of the new value; null after a delete. */
     readonly tag: string | null;
     readonly context: Uint8Array;
+  }
+  | {
+    readonly ok: true;
+    readonly isWritten: false;
+    /** The values that did not meet the conditions. */
+    readonly values: readonly SiblingValue[];
   }
   | Failure;
 
@@ -105,6 +112,20 @@ export function meetsIfNoneMatch({ ifNoneMatch }: Preconditions, tag: string | n
 }
 
 /**
+ * Returns the 412 response for a key whose `values` do not meet the conditions. It does not show the values, so it has
+ * no context, and no entity tag for siblings: a write with either would destroy values that the client has never seen.
+ */
+export function conditionFailed(values: readonly SiblingValue[]): HttpAnswer {
+  return failed({ code: "condition-failed", message: describeValues(values), definite: true });
+}
+
+function describeValues(values: readonly SiblingValue[]): string {
+  if (values.length === 0) return "the key has no value";
+  if (values.length === 1) return `the key has a value with the entity tag ${entityTagOf(values)}`;
+  return `the key has ${values.length} values (siblings); read them, and write the merged value with their context`;
+}
+
+/**
  * Writes or deletes a key if the conditions hold. Even if the outcome is in doubt, the write is applied at most once.
  */
 export async function writeIfMet(
@@ -127,7 +148,7 @@ export async function writeIfMet(
     const { values, context } = found;
     const tag = entityTagOf(values);
     const isMet = meetsIfMatch(write, tag) && meetsIfNoneMatch(write, tag);
-    if (!isMet && isSettled) return { ok: true, isWritten: false, tag, context };
+    if (!isMet && isSettled) return { ok: true, isWritten: false, values };
     const leftMs = deadline - clock.now();
     if (leftMs <= 0) return TOO_BUSY;
     const outcome = await kv.ask(

@@ -159,3 +159,22 @@ Deno.test("a write that gets 412 leaves a version, which ends the failed writes 
       await put(send, 0, "x");
     }
   }));
+
+Deno.test("a 412 shows no values, so it has no context, and no entity tag that would replace siblings", () =>
+  simulatedHttp(CLUSTER, async (send) => {
+    const stale = { "if-match": '"older"' };
+    for (
+      const expected of [/has a value with the entity tag "/, /^the key has 2 values \(siblings\)[^"]*$/]
+    ) {
+      await put(send, 0, "x", { "x-denamo-context": "00" });
+      for (const method of ["GET", "PUT", "DELETE"]) {
+        const { status, headers, text } = await send(1, method, KEY, { headers: stale });
+        assertEquals(
+          [status, headers["x-denamo-context"], headers["etag"]],
+          [412, undefined, undefined],
+          method,
+        );
+        assertMatch(JSON.parse(text).error.message, expected);
+      }
+    }
+  }));

@@ -112,3 +112,27 @@ Deno.test("a delete is refused if its context is empty or goes back to a sloppy 
     assertEquals((await send(0, "DELETE", path, after(whole))).status, 204);
     assertEquals((await send(0, "GET", path)).status, 404);
   }));
+
+Deno.test("every read that returns the context of siblings returns all of them, even if they are equal", () =>
+  simulatedHttp({ seed: 1, node: { partitions: 16 } }, async (send, cluster) => {
+    const client = await cluster.connect();
+    for (const _ of ["ann", "bob"]) await client.put("{t}k", "6");
+    const path = "/v1/keys/%7Bt%7Dk";
+    const variants = [{}, { accept: "text/plain" }, { range: "bytes=0-0" }, { "if-none-match": "*" }];
+    for (const query of ["", "?linearizable=true", "?update=true"]) {
+      for (const headers of variants) {
+        const { status, text, headers: { etag } } = await send(0, "GET", path + query, { headers });
+        assertEquals([status, JSON.parse(text).values.length, etag], [300, 2, undefined]);
+      }
+    }
+    const batch = await send(0, "POST", "/v1/batch", { body: '[{"op":"get","key":"{t}k"}]' });
+    const page = await send(0, "GET", "/v1/list?prefix=%7Bt%7D");
+    for (const { values, etag } of [JSON.parse(batch.text)[0], JSON.parse(page.text).entries[0]]) {
+      assertEquals([values.length, etag], [2, undefined]);
+    }
+
+    // An increment shows only its sum, so its context must not cover the other sibling.
+    const { context } = JSON.parse((await send(0, "POST", "/v1/increment/%7Bt%7Dk")).text);
+    await send(0, "PUT", path, { body: "8", headers: { "x-denamo-context": context } });
+    assertEquals((await client.get("{t}k")).texts().sort(), ["6", "8"]);
+  }));

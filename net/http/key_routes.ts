@@ -13,7 +13,14 @@ import type { Kv } from "../../actors/kv/kv.ts";
 import { type KvWriteOptions, sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import { selectRange } from "./byte_range.ts";
 import { fromBody, toBody, valueJson, wantsReadable } from "./collection_bodies.ts";
-import { entityTagOf, meetsIfMatch, meetsIfNoneMatch, parsePreconditions, writeIfMet } from "./conditions.ts";
+import {
+  conditionFailed,
+  entityTagOf,
+  meetsIfMatch,
+  meetsIfNoneMatch,
+  parsePreconditions,
+  writeIfMet,
+} from "./conditions.ts";
 import { type HttpAnswer, type HttpRequest, refuseIfStale } from "./http_message.ts";
 import { accepts, failed, formattedJson, refusal } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
@@ -315,8 +322,8 @@ async function write(
   const outcome = checkAccess(user, "write", key) ??
     await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value }, hold, request);
   if (!outcome.ok) return failedChange(outcome);
-  const { isWritten, tag } = outcome;
-  if (!isWritten) return conditionFailed(tag, outcome);
+  if (!outcome.isWritten) return conditionFailed(outcome.values);
+  const { tag } = outcome;
   return { status: 204, headers: { ...versionHeaders(outcome), ...(tag !== null && { etag: tag }) } };
 }
 
@@ -334,11 +341,6 @@ function refuseQuorum(what: string, name: "r" | "w", quorum: number | undefined,
     "bad-request",
     `${what} needs a majority of the key's owners, so it does not accept the parameter ${parameter}`,
   );
-}
-
-function conditionFailed(tag: string | null, context: MarkedContext): HttpAnswer {
-  const message = tag === null ? "the key has no value" : `the key has a value with the entity tag ${tag}`;
-  return failed({ code: "condition-failed", message, definite: true }, versionHeaders(context));
 }
 
 /** Returns the content type to store with a value. The default type, `application/octet-stream`, is not stored. */
@@ -392,7 +394,7 @@ async function shown(
   const { accept, range, "if-range": rangeTag } = request;
   const conditions = parsePreconditions(request);
   const tag = entityTagOf(values)!;
-  if (!meetsIfMatch(conditions, tag)) return conditionFailed(tag, found);
+  if (!meetsIfMatch(conditions, tag)) return conditionFailed(values);
   const isSingle = values.length === 1;
   const wantsParts = accept?.includes("multipart/") ?? false;
   if (isSingle && (wantsParts || !wantsJson(accept, first.contentType ?? BINARY))) {

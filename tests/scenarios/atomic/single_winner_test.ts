@@ -111,8 +111,9 @@ testWithSubstitutes(
         const found = await kv.ask(user, { kind: "linearizable-get", key });
         if (!found.ok) return found;
         const { values, context } = found;
-        if (values.length === 0) await kv.ask(user, { kind: "put", key, value, context });
-        return { ok: true, isWritten: values.length === 0, tag: null, context };
+        if (values.length > 0) return { ok: true, isWritten: false, values };
+        await kv.ask(user, { kind: "put", key, value, context });
+        return { ok: true, isWritten: true, tag: null, context };
       },
     }));
     assert((await countWinners(HTTP_RACE, FEW_KEYS)).both > 0);
