@@ -28,7 +28,7 @@ export interface CommandExecutor {
 
 /** Whether a change writes no new value, so that a node with a full disk may still make it. */
 export function needsNoSpace(change: AtomicChange, executor: CommandExecutor): boolean {
-  if (change.kind === "compareAndSet") return change.value === null;
+  if ("value" in change) return change.value === null;
   if (change.kind !== "commands") return change.kind === "read";
   return !decodeCalls(change.calls)?.some((words) => executor.needsSpace(words));
 }

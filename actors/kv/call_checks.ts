@@ -72,14 +72,16 @@ function openWrite(
 }
 
 /**
- * Validates a compare-and-set, and unseals its causal context. Other atomic changes need no such check: the context of
- * a batch of Redis commands is not sealed, because it never leaves the cluster.
+ * Validates the value that an atomic change carries, and unseals the causal context of a compare-and-set. The context
+ * of a batch of Redis commands is not sealed, because it never leaves the cluster.
  */
 function openChange(seal: ContextSeal, call: PendingCall, request: KvChange): Failure | null {
   const { key, change } = request;
-  if (change.kind !== "compareAndSet") return null;
-  const context = seal.open(key, change.context);
-  if (context === null) return BAD_CONTEXT;
-  if (context !== change.context) call.request = { ...request, change: { ...change, context } };
+  if (change.kind === "compareAndSet") {
+    const context = seal.open(key, change.context);
+    if (context === null) return BAD_CONTEXT;
+    if (context !== change.context) call.request = { ...request, change: { ...change, context } };
+  }
+  if (!("value" in change)) return null;
   return validateValue(change.value) ?? validateCollection(change.value, change.contentType);
 }

@@ -148,7 +148,9 @@ export function commandOf(request: KvRequest): string {
   if (request.kind !== "change") {
     return "value" in request && request.value === null ? "delete" : request.kind;
   }
-  return request.change.kind === "commands" ? commandNames(request.change.calls) : request.change.kind;
+  const { change } = request;
+  if (change.kind === "overwrite") return change.value === null ? "linearizable-delete" : "linearizable-set";
+  return change.kind === "commands" ? commandNames(change.calls) : change.kind;
 }
 
 function keyOf(request: KvRequest): Uint8Array {

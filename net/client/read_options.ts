@@ -80,8 +80,9 @@ const CALL: Schemas<CallOptions> = {
   trace: text,
 };
 const GET: Schemas<GetOptions> = { ...CALL, r: number, sloppy: flag, linearizable: flag, database };
-const DELETE_MANY: Schemas<DeleteManyOptions> = { ...CALL, w: number, sloppy: flag };
-const SET: Schemas<SetOptions> = {
+const DELETE_MANY: Schemas<DeleteManyOptions> = { ...CALL, w: number, sloppy: flag, linearizable: flag };
+/** The options that `set` and `put` have in common. */
+const WRITE = {
   ...CALL,
   ttlMs: number,
   expiresAtMs: number,
@@ -90,6 +91,7 @@ const SET: Schemas<SetOptions> = {
   sloppy: flag,
   database,
 };
+const SET: Schemas<SetOptions> = { ...WRITE, linearizable: flag };
 
 /** The options that each method of the client accepts. */
 const KNOWN = {
@@ -117,10 +119,10 @@ const KNOWN = {
   set: SET,
   setMany: SET,
   deleteMany: DELETE_MANY,
-  delete: { ...CALL, w: number, sloppy: flag, context, isImport: flag, database } satisfies Schemas<
+  delete: { ...DELETE_MANY, context, isImport: flag, database } satisfies Schemas<
     DeleteOptions
   >,
-  put: { ...SET, context, isImport: flag } satisfies Schemas<PutOptions>,
+  put: { ...WRITE, context, isImport: flag } satisfies Schemas<PutOptions>,
   update: { ...CALL, merge, ttlMs: nullable(number), w: number, sloppy: flag, r: number } satisfies Schemas<
     UpdateOptions
   >,
@@ -191,12 +193,19 @@ export function readUpdateOptions<T>(
   );
 }
 
+const QUORUM_OPTIONS = ["r", "w", "sloppy"] as const;
+
 /** Returns an error message if the options conflict, so that one of them would be ignored; otherwise null. */
-function findConflict(options: SetOptions & GetOptions & Omit<ConnectOptions, "trace">): string | null {
+function findConflict(options: PutOptions & GetOptions & Omit<ConnectOptions, "trace">): string | null {
   const { ttlMs, expiresAtMs, user, password, authority, secrets = [] } = options;
   if (ttlMs !== undefined && expiresAtMs !== undefined) return "give ttlMs or expiresAtMs, not both";
-  if (options.linearizable && (options.r ?? options.sloppy) !== undefined) {
-    return "a linearizable read asks a majority of the owners, so it takes neither r nor sloppy";
+  const quorumOption = options.linearizable && QUORUM_OPTIONS.find((name) => options[name] !== undefined);
+  if (quorumOption) {
+    return `a linearizable call always needs a majority of the owners, so leave out the option ${quorumOption}`;
+  }
+  if (options.linearizable && options.context !== undefined) {
+    return "a linearizable delete takes no context; to delete the key only if it is unchanged, " +
+      "use compareAndSet(key, null, { context })";
   }
   if (user !== undefined) return secrets.length > 0 ? "give secrets or a user, not both" : null;
   return (password ?? authority) === undefined

@@ -109,8 +109,27 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   ],
   "a fraction as the limit of keys": [(c) => c.keys({ limit: 0.5 }).next(), /limit: expected a whole number/],
   "a value in place of change": [(c) => c.updateAtomically("k", wrong("v")), /needs a function/],
-  "r with a linearizable read": [(c) => c.get("k", { linearizable: true, r: 1 }), /neither r nor sloppy/],
-  "sloppy with a linearizable read": [(c) => c.get("k", { linearizable: true, sloppy: true }), /neither r/],
+  "r with a linearizable read": [(c) => c.get("k", { linearizable: true, r: 1 }), /leave out the option r/],
+  "w with a linearizable set": [
+    (c) => c.set("k", "v", { linearizable: true, w: 1 }),
+    /leave out the option w/,
+  ],
+  "sloppy with a linearizable deleteMany": [
+    (c) => c.deleteMany(["k"], { linearizable: true, sloppy: false }),
+    /leave out the option sloppy/,
+  ],
+  "a context with a linearizable delete": [
+    (c) => c.delete("k", { linearizable: true, context: null }),
+    /use compareAndSet/,
+  ],
+  "a linearizable put": [
+    (c) => c.put("k", "v", { linearizable: true } as never),
+    /has no option linearizable/,
+  ],
+  "sloppy with a linearizable read": [
+    (c) => c.get("k", { linearizable: true, sloppy: true }),
+    /leave out the option sloppy/,
+  ],
   "w with compareAndSet": [(c) => c.compareAndSet("k", "v", wrong({ w: 1 })), /no option w/],
   "sloppy with increment": [(c) => c.increment("k", 1, wrong({ sloppy: true })), /no option sloppy/],
   "r with updateAtomically": [(c) => c.updateAtomically("k", () => "v", wrong({ r: 1 })), /no option r/],

@@ -64,6 +64,16 @@ const increment = struct({
   amount: text(u8),
 });
 
+/** Write `value` (null deletes the key), whatever the key holds. The old expiry does not carry over. */
+const overwrite = struct({
+  kind: constant("overwrite"),
+  flags: u8,
+  ttlMs,
+  expiresMs,
+  contentType,
+  value: nullable(1, "null", rest),
+});
+
 const input = struct({
   flags: u8,
   name: sized(u16),
@@ -102,11 +112,18 @@ const commands = struct({
 /** Removes `undefined` from the field types of a decoded value, because the decoder omits absent fields instead. */
 type Decoded<T> = T extends Uint8Array ? T : { [K in keyof T]: Decoded<Exclude<T[K], undefined>> };
 
-/** The changes that a client may send. */
-export const clientChange = variants(read, compareAndSet, increment);
+/** A kind of change travels as its position in this list, so only append to the list. */
+const anyChange = variants(read, compareAndSet, increment, commands, overwrite);
 
-export type AtomicChange = Decoded<LaidOut<typeof clientChange> | LaidOut<typeof commands>>;
-export const atomicChange = variants(read, compareAndSet, increment, commands) as Layout<AtomicChange>;
+export type AtomicChange = Decoded<LaidOut<typeof anyChange>>;
+export const atomicChange = anyChange as Layout<AtomicChange>;
+
+/** The changes that a client may send. */
+export const clientChange = checked(
+  anyChange,
+  ({ kind }) => kind !== "commands",
+  "Redis commands, which only a node may send",
+) as Layout<Exclude<LaidOut<typeof anyChange>, { readonly kind: "commands" }>>;
 
 /**
  * A change that returns the values like a read, but also settles the key like a write, so that no earlier failed change

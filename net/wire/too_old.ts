@@ -1,0 +1,27 @@
+/**
+ * Keeps an atomic change from a node whose release does not know it. Such a node would close the connection, and with
+ * it fail the other calls in flight. The sender checks this for each connection, because only the handshake tells which
+ * version is running at the other end now.
+ */
+
+import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
+import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
+import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
+import type { Channel } from "./channel.ts";
+
+/** The minor version of the protocol that added the change `overwrite`. */
+const OVERWRITE_MINOR = 1;
+
+/** Returns a failure if the node at `address`, which `channel` leads to, is too old for `change`; otherwise null. */
+export function refuseIfTooOld(
+  change: Pick<AtomicChange, "kind">,
+  channel: Channel,
+  address: string,
+): Failure | null {
+  if (change.kind !== "overwrite" || channel.writer.minor >= OVERWRITE_MINOR) return null;
+  return definiteFailure(
+    "unavailable",
+    `a linearizable set or delete needs denamo 0.2.0, but the node at ${address} runs an older release. ` +
+      "Nothing was written. Upgrade all nodes before you use this option",
+  );
+}
