@@ -153,7 +153,10 @@ async function plant<Recipe>(file: string, right: string, wrong: string): Promis
 
 Deno.test("planted bug is caught: a map is written with put, so a field survives a later delete", async () => {
   const recipe = await plant<typeof maps>("map.ts", "client.set(", "client.put(");
-  await assertRejects(() => checkMap(1, recipe), Error, "the last write must win");
+  await assertRejects(() => checkMap(1, recipe), Error, "siblings: ");
+  // A reader that takes the winner gets no error, so the comparison of the fields must find the bug.
+  const { readMap } = await plant<typeof maps>("map.ts", "entry.text()", "entry.text(([winner]) => winner)");
+  await assertRejects(() => checkMap(1, { ...recipe, readMap }), Error, "the last write must win");
 });
 
 Deno.test("planted bug is caught: a remove ignores the listed context, and deletes a concurrent add", async () => {
