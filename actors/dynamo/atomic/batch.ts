@@ -27,6 +27,7 @@ import {
   type DataTypes,
   decideEffect,
   ImpossibleChange,
+  isBlind,
 } from "./change.ts";
 import { type ChangeDraft, NO_VERSION } from "./draft.ts";
 
@@ -90,6 +91,8 @@ export class ChangeBatch {
   readonly #applied: (readonly [ChangeEffect | ImpossibleChange, BatchState])[] = [];
   #state: BatchState;
   #replacesAll = false;
+  /** Whether a blind change has written. The changes after it build on its value, and not on the read. */
+  #isBlind = false;
   #writtenBytes = 0;
   #work = 0;
 
@@ -121,9 +124,9 @@ export class ChangeBatch {
   }
 
   /** The content of the version that the batch must create; null if no change has written. */
-  get write(): Pick<ChangeDraft, "next" | "replacesAll"> | null {
+  get write(): Pick<ChangeDraft, "next" | "replacesAll" | "isBlind"> | null {
     const { current, writes } = this.#state;
-    return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll };
+    return writes === 0 ? null : { next: current, replacesAll: this.#replacesAll, isBlind: this.#isBlind };
   }
 
   /** Whether the version of the batch replaces all values of the key. False if no change has written. */
@@ -159,6 +162,7 @@ export class ChangeBatch {
     const { next, replacesAll = false } = effect;
     if (next === undefined) return effect;
     this.#replacesAll ||= replacesAll;
+    this.#isBlind ||= replacesAll && isBlind(change, this.of.types);
     this.#writtenBytes += next?.value.length ?? 0;
     const isLive = next !== null && (next.expiresMs ?? Infinity) > (this.nowMs ?? -Infinity);
     this.#state = {

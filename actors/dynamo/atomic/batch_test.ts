@@ -10,7 +10,17 @@ import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
 import type { AtomicChange } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { commands, redisTypes } from "./testing/commands.ts";
-import { change, expire, newDot, put, rewrite, set, termNumber, textsOf } from "./testing/versions.ts";
+import {
+  change,
+  expire,
+  newDot,
+  put,
+  rewrite,
+  set,
+  termNumber,
+  textsOf,
+  winnerOf,
+} from "./testing/versions.ts";
 
 const OF: BatchKey = { key: encodeUtf8("k"), clusterId: "c", types: redisTypes() };
 const READ = { kind: "read" } as const;
@@ -170,4 +180,31 @@ Deno.test("batch: after much work it takes no further change, also if the costly
     return new ChangeBatch(of, null, NOW_MS, Array(10).fill(commands("EVAL x 1 k"))).size;
   };
   assertEquals([1, LIMITS.sliceWork / 2, LIMITS.stepWork + 1].map(sizeAt), [10, 2, 1]);
+});
+
+Deno.test("batch: its version loses to a racing set, unless a blind change has overwritten the key", () => {
+  const read = set(null, "7", { wallMs: 1 });
+  const racing = set(read, "racing", { wallMs: 2 });
+  const winnerAfter = (...changes: AtomicChange[]) => {
+    const batch = new ChangeBatch(OF, read, NOW_MS, changes);
+    const draft = { ...batch.write!, read, nowMs: NOW_MS, term: termNumber(9) };
+    const created = createChange(read, draft, newDot(), NOW_MS);
+    assert(created.ok);
+    return winnerOf(merge(created.object, racing));
+  };
+  const conditional = [
+    ...[ADD, swap("1", contextOf(read)), swap(null, contextOf(read))],
+    ...["SET k 1 XX", "SET k 1 GET", "SET k 1 KEEPTTL", "SET k 1 IFEQ 7", "GETSET k 1"].map((line) =>
+      commands(line)
+    ),
+    ...["DEL k", "GETDEL k", "DELEX k IFEQ 7"].map((line) => commands(line)),
+    commands("GET k", "SET k 1"),
+    { ...commands("SET k 1"), watched: { context: contextOf(read), exists: true } },
+  ];
+  const [blind, invalid] = [commands("SET k 1"), commands("SET k 1 EX 0")];
+  for (const change of conditional) {
+    assertEquals([winnerAfter(change), winnerAfter(invalid, change)], ["racing", "racing"]);
+    assertEquals(winnerAfter(change, blind), "1");
+  }
+  assertEquals([winnerAfter(blind, ADD), winnerAfter(blind, commands("GETSET k 3"))], ["2", "3"]);
 });

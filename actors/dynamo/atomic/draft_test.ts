@@ -7,6 +7,7 @@ import { merge } from "../object/merge.ts";
 import { hasSeen, type StoredObject } from "../object/object.ts";
 import { type ChangeDraft, createChange } from "./draft.ts";
 import {
+  BLIND,
   change,
   expire,
   newDot,
@@ -43,16 +44,52 @@ Deno.test("draft: a change replaces the winner and the losing ballots, and an ov
   assertEquals(textsOf(change(read, "new", { replacesAll: true }).siblings), ["new"]);
 });
 
-Deno.test("draft: a change that replaces all values, or finds none, has its own time, above all that it read", () => {
-  const late = { wallMs: 9_000 };
-  const changed = [
-    change(put(null, "v", late), "1", { wallMs: 7, replacesAll: true }),
-    change(put(null, null, late), "1", { wallMs: 7 }),
-    change(put(null, "v", { ...late, expiresMs: 5 }), "1", { wallMs: 7, nowMs: 5 }),
-    change(null, "1", { wallMs: 9_001 }),
-  ];
-  for (const { siblings: [sibling] } of changed) {
-    assertEquals([sibling!.inherited, sibling!.wallMs], [undefined, 9_001]);
+Deno.test("draft: a blind change has its own time, above all that it read", () => {
+  const [sibling] = change(put(null, "v", { wallMs: 9_000 }), "1", { ...BLIND, wallMs: 7 }).siblings;
+  assertEquals([sibling!.inherited, sibling!.wallMs, sibling!.isOverwrite], [undefined, 9_001, true]);
+});
+
+/** The ways in which a change starts a new value: what the key holds at `wallMs`, and whether all is replaced. */
+const STARTS: Readonly<Record<string, (wallMs: number) => readonly [StoredObject, replacesAll: boolean]>> = {
+  "replaces a value": (wallMs) => [set(null, "v", { wallMs }), true],
+  "replaces a tombstone": (wallMs) => [set(null, null, { wallMs }), true],
+  "counts from a tombstone": (wallMs) => [set(null, null, { wallMs }), false],
+  "counts from an expired value": (wallMs) => [set(null, "v", { wallMs, expiresMs: 5 }), false],
+};
+
+Deno.test("draft: a change that starts a new value loses to each set after its base, and hides each set before it", () => {
+  for (const [name, start] of Object.entries(STARTS)) {
+    const earlier = set(null, "earlier", { wallMs: 8_500 });
+    const [read, replacesAll] = start(8_500);
+    const later = set(null, "later", { wallMs: 8_500 });
+    const changed = change(read, "1", { replacesAll, nowMs: 9_000, wallMs: 9_000 });
+    assertEquals([shown(merge(changed, earlier)), shown(merge(changed, later))], [["1"], ["later"]], name);
+  }
+});
+
+Deno.test("draft: a change that starts a new value beats a set from over a second before its read", () => {
+  const starts = [...Object.values(STARTS).map((start) => start(1)), [null, true], [null, false]] as const;
+  for (const [read, replacesAll] of starts) {
+    // The leader has stalled for three seconds since its read.
+    const changed = change(read, "1", { replacesAll, nowMs: 9_000, wallMs: 12_000 });
+    const winners = [7_999, 8_001].map((wallMs) => winnerOf(merge(changed, set(null, "set", { wallMs }))));
+    assertEquals(winners, ["1", "set"]);
+  }
+});
+
+Deno.test("draft: the second counts from now if the time of the read is unknown, or the clock was set back", () => {
+  for (const nowMs of [-Infinity, 60_000]) {
+    const [sibling] = change(null, "1", { nowMs, wallMs: 9_000 }).siblings;
+    assertEquals(sibling!.inherited?.wallMs, 8_000);
+  }
+});
+
+Deno.test("draft: a racing delete hides a whole chain of conditional changes", () => {
+  let object = set(null, "v", { wallMs: 1 });
+  const deleted = set(object, null, { wallMs: 9_000 });
+  for (const nowMs of [9_000, 9_001, 9_500, 9_999]) {
+    object = change(object, `${nowMs}`, { replacesAll: true, nowMs, wallMs: nowMs });
+    assertEquals(shown(merge(object, deleted)), []);
   }
 });
 
@@ -73,8 +110,8 @@ Deno.test("draft: the tombstone of an expired value ends an extension in doubt, 
 
 Deno.test("draft: a version that has reached the leader's store since the read stays, even beside an overwrite", () => {
   const read = set(null, "v");
-  for (const [replacesAll, winner] of [[false, "later"], [true, "new"]] as const) {
-    const object = change(read, "new", { replacesAll, held: put(read, "later") });
+  for (const [how, winner] of [[{}, "later"], [{ replacesAll: true }, "later"], [BLIND, "new"]] as const) {
+    const object = change(read, "new", { ...how, held: put(read, "later") });
     assertEquals([shown(object), winnerOf(object)], [["later", "new"], winner]);
   }
 });

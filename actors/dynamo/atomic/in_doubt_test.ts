@@ -23,7 +23,7 @@ const dotOf = (store: number) => ({ writerId: `ff${store}`.padEnd(32, "0"), coun
  */
 function change(read: StoredObject | null, term: number, text: string | null, wallMs = 1_000): StoredObject {
   const next = text === null ? "same" : { value: encodeUtf8(text) };
-  const draft = { term: `${term}`.padStart(48, "0"), read, next, replacesAll: false, nowMs: 0 } as const;
+  const draft = { term: `${term}`.padStart(48, "0"), read, next, replacesAll: false, nowMs: wallMs } as const;
   const created = createChange(read, draft, dotOf(term), wallMs);
   assert(created.ok);
   return created.object;

@@ -115,13 +115,14 @@ export interface Sibling {
   readonly contentType?: string;
   /**
    * Set if the write was meant to replace all values of the key, as `set` and `delete` are. An atomic change that
-   * modifies a value inherits this flag from it.
+   * inherits the write time of a version also inherits this flag.
    */
   readonly isOverwrite?: true;
   /** Set on an atomic change if the leader kept the key's other values as siblings (`winner.ts`). */
   readonly keepsSiblings?: true;
   /**
-   * The write time of the value that this atomic change modified. Absent if the version has a write time of its own.
+   * The write time of an atomic change that depends on what it read (`winner.ts`). Absent if the version has a write
+   * time of its own.
    */
   readonly inherited?: WriteTime;
   /** Orders an atomic change among all changes of its partition. Plain (non-atomic) writes have no ballot. */

@@ -9,9 +9,10 @@
  *
  * The rule:
  *  1. Among changes, the highest ballot wins. So clocks have no effect on a key that only atomic calls write.
- *  2. A plain write beats that change if it is newer than the change's write time. A change that builds on a value
- *     inherits the write time of that value (the carstamps of Gryff: Burke, Cheng, Lloyd, NSDI 2020, section 3). All
- *     other writes have a time of their own, from the cluster's clock.
+ *  2. A plain write beats that change if it is newer than the change's write time. A change that depends on what it
+ *     read inherits the write time of what it read (the carstamps of Gryff: Burke, Cheng, Lloyd, NSDI 2020, section 3;
+ *     `rankChange` in `draft.ts` has the details). Plain writes and blind changes have a time of their own, from the
+ *     cluster's clock.
  *  3. A sibling that loses stays visible, unless it has lost to an overwrite, or is a change that has failed
  *     ({@link isHidden}). So among `set`s and `delete`s the latest wins, and a value written by `put` is never hidden
  *     by a write that has not seen it.
@@ -53,10 +54,10 @@ export interface WriteTime {
 }
 
 /**
- * An overwrite hides an atomic change of an older value only if the change was made less than this long after the
- * overwrite. A later change cannot be explained by a race, so it stays visible as a sibling.
+ * An atomic change that has missed a `set` or `delete` counts as racing with it for this long. The overwrite then wins,
+ * and hides the change. A later change either wins, if it starts a new value, or stays visible as a sibling.
  */
-const RACE_MS = 1_000;
+export const RACE_MS = 1_000;
 
 /**
  * The write time that is used to choose the winner: the sibling's inherited time if it has one, and otherwise its own.

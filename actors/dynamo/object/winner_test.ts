@@ -1,6 +1,7 @@
 import fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import {
+  BLIND,
   change,
   expire,
   put,
@@ -36,7 +37,8 @@ Deno.test("winner: a set beats the changes of an older value, and hides them unl
   const newer = set(null, "set");
   assertEquals(outcome(newer, first), ["set", "set"]);
   assertEquals(outcome(newer, change(first, "2", { ...LATER_TERM, wallMs: 1e9 })), ["set", "2", "set"]);
-  assertEquals(outcome(newer, change(first, "new", { replacesAll: true })), ["new", "new"]);
+  assertEquals(outcome(newer, change(first, "new", { replacesAll: true })), ["set", "set"]);
+  assertEquals(outcome(newer, change(first, "new", BLIND)), ["new", "new"]);
 });
 
 Deno.test("winner: a change beats the set that its base has beaten, even within one millisecond", () => {
@@ -62,10 +64,13 @@ Deno.test("winner: a change that has lost to a set stays hidden when that value 
   for (const object of [changed, rewrite(changed, 2)]) assertEquals(outcome(lost, object), ["set!", "set!"]);
 });
 
-Deno.test("winner: a change that found no object beats an older tombstone, and loses to a younger one", () => {
+Deno.test("winner: a change that found no object beats an old tombstone, and loses to one from the last second", () => {
   const tombstone = set(null, null, { wallMs: 1_000 });
-  assertEquals(outcome(tombstone, change(null, "created", { wallMs: 1_001 })), ["created", "created"]);
-  assertEquals(outcome(tombstone, change(null, "created", { wallMs: 999 })), ["-"]);
+  assertEquals(outcome(tombstone, change(null, "created", { nowMs: 2_001, wallMs: 2_001 })), [
+    "created",
+    "created",
+  ]);
+  assertEquals(outcome(tombstone, change(null, "created", { nowMs: 1_999, wallMs: 1_999 })), ["-"]);
 });
 
 Deno.test("winner: a set hides older sets, and changes that have lost a short race, but no put", () => {

@@ -53,6 +53,9 @@ export interface TestChange extends Partial<ChangeDraft> {
   readonly wallMs?: number;
 }
 
+/** Makes a {@link change} blind, like a Redis SET. */
+export const BLIND = { replacesAll: true, isBlind: true } as const;
+
 /** A leader that has read `read` changes its winner to a text, or deletes it. */
 export function change(read: StoredObject | null, text: string | null, over: TestChange = {}): StoredObject {
   const dot = newDot();
