@@ -19,8 +19,8 @@ export interface RedisPortOptions {
   readonly network: Pick<Network, "listen">;
   /** Offers TLS to clients. By default, TLS is not offered. */
   readonly tls?: Pick<RedisTls, "secure"> | null;
-  /** Whether each command waits for all earlier commands of its connection. Default false. */
-  readonly isOrdered?: boolean;
+  /** The setting `resp.ordered`. See {@link pipelineOrderOf}. */
+  readonly isOrdered?: boolean | undefined;
   /**
    * Whether a transaction over several keys that is not a batch is accepted, and runs as one step per key without
    * isolation. Default false.
@@ -51,4 +51,19 @@ export interface RedisPortOptions {
   /** False if clients should prefer other nodes, for example because this one is starting or stopping. */
   readonly isReady: () => boolean;
   readonly memoryBytes: () => number;
+}
+
+/**
+ * The order in which pipelined commands take effect.
+ *
+ * - `strict`: each command waits for the reply to the previous one.
+ * - `sequence`: the order in which they were sent, except in a bulk load (`sequence.ts`).
+ * - `by-key`: only commands with the same key or `{tag}` keep their order (`task_order.ts`).
+ */
+export type PipelineOrder = "strict" | "sequence" | "by-key";
+
+/** Cluster clients send each slot's commands to another node, so they cannot rely on an order between slots. */
+export function pipelineOrderOf(options: Pick<RedisPortOptions, "isOrdered" | "isCluster">): PipelineOrder {
+  if (options.isOrdered === undefined) return options.isCluster ? "by-key" : "sequence";
+  return options.isOrdered ? "strict" : "by-key";
 }

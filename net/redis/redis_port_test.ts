@@ -287,7 +287,7 @@ Deno.test("if the other nodes pause for longer, changes fail before the pause en
       assertMatch(replies[i]!, /^-CLUSTERDOWN|^-TIMEOUT .* may have taken effect/);
       assert(sum === 1 || sum === 2 && replies[i]!.startsWith("-TIMEOUT"), `${replies[i]}, and then ${sum}`);
     }
-  });
+  }, { ordered: false });
 });
 
 Deno.test("if a node dies, reads at the other nodes end within half a second, and changes in doubt with their leases", async () => {

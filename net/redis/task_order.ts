@@ -38,17 +38,22 @@ export class TaskOrder<I> {
   }
 
   /**
-   * Like {@link run}, but adds `item` to the last waiting batch for its key if possible, and otherwise starts a new
+   * Like {@link run}, but adds `added` to the last waiting batch for its key if possible, and otherwise starts a new
    * batch. `work` gets the batch's items in order, and must not reject.
    */
-  share(key: Uint8Array, item: I, work: (items: readonly I[]) => Promise<void>, isRead = false): void {
+  share(
+    key: Uint8Array,
+    added: readonly I[],
+    work: (items: readonly I[]) => Promise<void>,
+    isRead = false,
+  ): void {
     const joined = this.findJoinable(key, isRead);
     if (joined !== null) {
-      joined.push(item);
+      joined.push(...added);
       return;
     }
     const kind = isRead && hasTag(key) ? "read" : "write";
-    const items = [item];
+    const items = [...added];
     const task: Task<I> = { kind, waitsFor: 0, begin: null, shared: { key, items } };
     const entries = [this.#keys.join(hashTagOf(key), kind, task)];
     if (kind === "read") entries.push(this.#keys.join(key, "write", task));

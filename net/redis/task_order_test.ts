@@ -41,7 +41,7 @@ Deno.test("items join a shared task while it waits, but never overtake another t
   };
   for (const item of "abc-de") {
     if (item === "-") void order.run([key], () => work([item]));
-    else order.share(key, item, work);
+    else order.share(key, [item], work);
   }
   await macrotask();
   assertEquals(runs, ["a", "bc", "-", "de"]);
@@ -57,7 +57,7 @@ for (const method of ["run", "share"] as const) {
     for (const name of "abaABcdE") {
       const [key, isRead] = [encodeUtf8(`{t}${name.toLowerCase()}`), name === name.toLowerCase()];
       if (method === "run") void order.run([key, key], () => work([name]), isRead);
-      else order.share(key, name, work, isRead);
+      else order.share(key, [name], work, isRead);
     }
     const rounds: string[] = [];
     while (running.length > 0) {

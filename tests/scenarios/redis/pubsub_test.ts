@@ -11,7 +11,8 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { idOf } from "../../../net/testing/harness.ts";
-import { PUBSUB } from "../../../net/redis/pubsub_commands.ts";
+import { Pipeline } from "../../../net/redis/pipeline.ts";
+import type { RespOptions } from "../../../actors/node/options.ts";
 import { PUBLISH_TIMEOUT_MS } from "../../../actors/calls/timeouts.ts";
 import { MessageRelay } from "../../../net/redis/relay.ts";
 import { BarePorts } from "../../../net/redis/testing/ports.ts";
@@ -339,7 +340,7 @@ Deno.test("if the answer to a duplicate arrives first, PUBLISH still returns the
 });
 
 /** A client writes a key and announces it in one pipeline. The subscriber reads the key as soon as it hears of it. */
-async function announce(): Promise<void> {
+async function announce(resp: Partial<RespOptions>): Promise<void> {
   await simulated(3, async (connect) => {
     const [publisher, subscriber, reader] = [await connect(0), await connect(0), await connect(1)];
     await subscriber.ask("SUBSCRIBE changed");
@@ -350,15 +351,17 @@ async function announce(): Promise<void> {
       assertEquals(await reader.ask(`GET ${key}`), "2", "the message came before the write");
     }
     await published;
-  });
+  }, resp);
 }
 
-Deno.test("PUBLISH comes after the earlier commands of its pipeline", announce);
+for (const [how, resp] of [["by default", {}], ["with resp.ordered: false", { ordered: false }]] as const) {
+  Deno.test(`${how}, PUBLISH comes after the earlier commands of its pipeline`, () => announce(resp));
 
-Deno.test("planted bug: PUBLISH does not wait for earlier commands", async () => {
-  const plant = () => substituteMethod(PUBSUB.publish!, "publishes", () => false);
-  await assertCaught(plant, announce, "the message came before the write");
-});
+  Deno.test(`planted bug: ${how}, PUBLISH does not wait for earlier commands`, async () => {
+    const plant = () => substituteMethod(Pipeline.prototype, "announce", () => (_call, weight) => weight);
+    await assertCaught(plant, () => announce(resp), "the message came before the write");
+  });
+}
 
 Deno.test("the messages of a pipeline keep their order, and share their batches", async () => {
   await onStage(async ({ ports, connect }) => {
