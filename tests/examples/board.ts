@@ -26,7 +26,7 @@ export async function claim(client: Client, user: string, id: string, worker: st
   return result.isWritten || result.current.json()?.worker === worker;
 }
 
-/** Deletes a task. A plain `delete` would be another kind of call. */
+/** Deletes a task, with an atomic call like the others. */
 export async function removeTask(client: Client, user: string, id: string): Promise<void> {
-  await client.updateAtomically(prefixOf(user) + id, () => null);
+  await client.delete(prefixOf(user) + id, { linearizable: true });
 }
