@@ -11,6 +11,7 @@ import { connectTo, isRequestFailure, type NodeClient } from "../common/node_cli
 import { counted, size } from "../common/paint.ts";
 import { markPartial, REQUEST, TIMEOUT_MS, withRetries } from "../common/with_retries.ts";
 import { Progress } from "../common/progress.ts";
+import type { Evictions } from "../common/redis_memory.ts";
 import { type LeftKey, type MeasuredKey, parseRedisUrl, RedisSource } from "../common/redis_source.ts";
 
 const MAX_AT_ONCE = 64;
@@ -90,6 +91,7 @@ export async function importFromRedis(
         );
       }
     }
+    await source.memory.poll();
   } catch (error) {
     markPartial(error, sum.keys > 0);
     if (error instanceof CommandError || isRequestFailure(error)) {
@@ -98,20 +100,33 @@ export async function importFromRedis(
     throw error;
   } finally {
     progress.clear();
+    reportEvictions(source.memory.evictions, context);
   }
+  const { keys: evicted, wasEvicting } = source.memory.evictions;
+  const hasLostKeys = evicted > 0 && !wasEvicting;
+  const isPartial = sum.notCopied > 0 || hasLostKeys;
   show(
     flags,
     context,
-    { ...sum, ...flags["if-absent"] && { skipped } },
+    { ...sum, ...flags["if-absent"] && { skipped }, ...evicted > 0 && { evicted } },
     ({ keys, sizeBytes, vanished, notCopied }, paint) => {
       const parts = [`imported ${counted(keys, "key")}, ${size(sizeBytes)}`];
       if (skipped > 0) parts.push(`skipped ${counted(skipped, "existing key")}`);
       if (vanished > 0) parts.push(`${counted(vanished, "key")} expired or disappeared during the import`);
       if (notCopied > 0) parts.push(`${counted(notCopied, "key")} could not be copied`);
-      return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
+      if (evicted > 0) parts.push(`Redis evicted ${counted(evicted, "key")}`);
+      return `${isPartial ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
     },
   );
-  return sum.notCopied > 0 ? EXIT.partial : EXIT.done;
+  return isPartial ? EXIT.partial : EXIT.done;
+}
+
+function reportEvictions({ keys, wasEvicting }: Evictions, { terminal }: Context): void {
+  if (keys === 0) return;
+  const reason = wasEvicting
+    ? "Redis evicted keys during the import, as it did before; they may be missing from the copy"
+    : "Redis began to evict keys during the import; they may be missing from both stores, so raise its maxmemory";
+  terminal.err(`${JSON.stringify({ evicted: { keys, reason } })}\n`);
 }
 
 function checkKey({ length }: Uint8Array): LeftKey | null {

@@ -6,24 +6,22 @@
  * existed.
  *
  * So a key is first measured, in chunks if it may be too large. If it fits, one `MULTI` reads it whole with its time to
- * live. The copy of each key is thus a state that the key has had. No write command is ever sent to the source.
+ * live. The copy of each key is thus a state that the key has had. No write command is ever sent to the source,
+ * and every request waits until the source has room for its reply (`redis_memory.ts`).
  */
 
-import { Redis } from "ioredis";
 import type { CollectionType } from "../../storage/collections/key_value.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { encodeCollection } from "../../storage/collections/readable.ts";
-import { formatAddress } from "../../storage/env/address.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
-import { CommandError, EXIT, reasonOf } from "./command.ts";
-import { TlsConnector } from "./redis_tls_connector.ts";
+import { CommandError, EXIT } from "./command.ts";
+import { nullIfRefused, type RedisAddress, type RedisWord, SourceConnection } from "./redis_connection.ts";
+import { SourceMemory } from "./redis_memory.ts";
 
-/** The import fails if the source sends nothing for this long while a command waits. */
-const SILENT_MS = 60_000;
 /** The number of keys or members that one command asks for. */
 const CHUNK_MEMBERS = 500;
-/** How many times to try a key whose type changes while it is being read. After that, the key is not copied. */
+/** How many times to try a key that changes while it is being read. After that, the key is not copied. */
 const ATTEMPTS = 5;
 /** The minimum number of bytes that one collection member occupies in a denamo value. */
 const MIN_MEMBER_BYTES = 4;
@@ -31,6 +29,12 @@ const MIN_MEMBER_BYTES = 4;
 const MAX_OVERHEAD_BYTES = 256;
 /** The approximate memory that this process uses per collection member, in addition to the member's own bytes. */
 const OWN_OVERHEAD_BYTES = 128;
+/** An upper bound on what a reply adds to a member as Redis stores it: the framing, and the digits of numbers. */
+const REPLY_OVERHEAD_BYTES = 64;
+/** With `list-compress-depth`, a list can be this many times larger than the memory that it uses (the limit of LZF). */
+const MAX_LIST_COMPRESSION = 88;
+/** Two readings of a time to live describe the same expiry if they agree within this margin. */
+const TTL_MARGIN_MS = 1_000;
 
 /** The Redis commands for each key type: to count a key's bytes or members, to read it whole, and to read a chunk. */
 const COMMANDS = {
@@ -40,16 +44,6 @@ const COMMANDS = {
   zset: { count: "zcard", read: ["zrange", 0, -1, "withscores"], scan: "zscan" },
   list: { count: "llen", read: ["lrange", 0, -1], scan: null },
 } as const;
-
-export interface RedisAddress {
-  readonly host: string;
-  readonly port: number;
-  readonly isEncrypted: boolean;
-  /** The arguments of AUTH; empty if the URL has no user and no password. */
-  readonly login: readonly string[];
-  /** The only database to copy; null for all. */
-  readonly database: number | null;
-}
 
 export interface SourceDatabase {
   readonly database: number;
@@ -68,12 +62,17 @@ export interface MeasuredKey {
   readonly type: CollectionType | "string";
   /** An estimate of the memory that reading the key takes. */
   readonly memoryBytes: number;
+  /** An upper bound on the size of the reply that holds the whole key. */
+  readonly replyBytes: number;
 }
 
 export interface FetchedKey extends Omit<KeyValue, "expiresMs"> {
   /** The key's remaining time to live when it was read; null if it never expires. */
   readonly ttlMs: number | null;
 }
+
+/** A key's reply to `PTTL`, and to the command that reads it whole. */
+type KeyReplies = readonly [ttlMs: number, content: Uint8Array | Uint8Array[] | Error | null];
 
 const GONE: LeftKey = { reason: null };
 const TOO_LARGE: LeftKey = { reason: `the value has more than ${LIMITS.valueBytes} bytes (8 MiB)` };
@@ -100,58 +99,32 @@ export function parseRedisUrl(text: string): RedisAddress {
   throw new CommandError(`--from: expected ${form}; percent-encode the user and the password`, EXIT.usage);
 }
 
-/** An error reply of the source. Unlike a lost connection, it may concern only one key. */
-class SourceRefusal extends CommandError {
-  constructor(message: string, readonly reply: string) {
-    super(message);
-  }
-}
-
-/** One connection to a Redis. Its methods throw a {@link CommandError} if the import cannot continue. */
+/** A Redis to import from. Its methods throw a {@link CommandError} if the import cannot continue. */
 export class RedisSource implements Disposable {
-  readonly #redis: Redis;
-  readonly #name: string;
-  /** Why the connection was closed. It is kept here because the errors of the failed commands do not include it. */
-  #problem: string | null = null;
+  readonly #connection: SourceConnection;
+  /** Set by {@link RedisSource.open}. */
+  memory!: SourceMemory;
   #hasExpiringFields = false;
 
   constructor(readonly address: RedisAddress) {
-    const { host, port, isEncrypted } = address;
-    this.#name = `the Redis at ${formatAddress(address)}`;
-    this.#redis = new Redis({
-      host,
-      port,
-      ...(isEncrypted && { Connector: TlsConnector }),
-      protocol: 2,
-      lazyConnect: true,
-      enableReadyCheck: false,
-      disableClientInfo: true,
-      socketTimeout: SILENT_MS,
-      // Never reconnect: a SCAN cursor is invalid after Redis restarts, so resuming the scan could miss keys.
-      retryStrategy: null,
-    });
-    this.#redis.on("error", (error) => this.#problem ??= reasonOf(error));
+    this.#connection = new SourceConnection(address);
   }
 
   [Symbol.dispose](): void {
-    if (this.#redis.status !== "end") this.#redis.disconnect();
+    this.#connection[Symbol.dispose]();
   }
 
   /** Connects and logs in. Returns the databases that have keys, or only the one that the address names. */
   async open(): Promise<SourceDatabase[]> {
-    const { login, database: only } = this.address;
-    await this.#redis.connect().catch((error) => {
-      throw new CommandError(`cannot reach ${this.#name}: ${this.#problem ?? reasonOf(error)}`, EXIT.connect);
-    });
-    // Never show the reply to AUTH: Redis echoes the arguments of an unknown command, which would reveal the password.
-    if (login.length > 0 && await this.#ask("auth", ...login).catch(nullIfRefused(/^/)) === null) {
-      throw new CommandError(`${this.#name} rejected the user name or password`, EXIT.connect);
-    }
-    const reply = await this.#ask<Uint8Array>("info").catch(nullIfRefused(/^NOAUTH/));
-    if (reply === null) throw new CommandError(`${this.#name} needs a password`, EXIT.connect);
-    const info = decodeUtf8(reply);
+    const { database: only } = this.address;
+    const { name } = this.#connection;
+    await this.#connection.open();
+    const readInfo = async () => decodeUtf8(await this.#connection.send<Uint8Array>("info"));
+    const info = await readInfo().catch(nullIfRefused(/^NOAUTH/));
+    if (info === null) throw new CommandError(`${name} needs a password`, EXIT.connect);
     const unfit = findUnfitness(info);
-    if (unfit !== null) throw new CommandError(`${this.#name} ${unfit}; nothing was copied`);
+    if (unfit !== null) throw new CommandError(`${name} ${unfit}; nothing was copied`);
+    this.memory = new SourceMemory(info, readInfo, () => performance.now());
     if (only !== null) await this.#ask("select", only);
     return [...info.matchAll(/^db(\d+):keys=(\d+)(.*)/gm)].map(([, database, keys, rest]) => ({
       database: Number(database),
@@ -168,7 +141,7 @@ export class RedisSource implements Disposable {
     // which is copied first.
     if (database > 0) await this.#ask("select", database);
     this.#hasExpiringFields = hasExpiringFields;
-    for await (const keys of this.#scan("scan")) yield* keys;
+    for await (const keys of this.#scan(this.memory.usedBytes, "scan")) yield* keys;
   }
 
   /** Finds the type and the size of a key, without holding much of it in memory. */
@@ -189,7 +162,7 @@ export class RedisSource implements Disposable {
   async fetch(key: Uint8Array, measured: MeasuredKey | LeftKey): Promise<FetchedKey | LeftKey> {
     for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
       if ("reason" in measured) return measured;
-      const fetched = await this.#fetchAs(key, measured.type).catch(nullIfRetyped);
+      const fetched = await this.#fetchAs(key, measured).catch(nullIfRetyped);
       if (fetched !== null) return fetched;
       measured = await this.measure(key);
     }
@@ -198,36 +171,42 @@ export class RedisSource implements Disposable {
 
   async #measureAs(key: Uint8Array, type: MeasuredKey["type"]): Promise<MeasuredKey | LeftKey> {
     const count = await this.#ask<number>(COMMANDS[type].count, key);
-    if (type === "string") return count > LIMITS.valueBytes ? TOO_LARGE : { type, memoryBytes: count };
+    if (type === "string") {
+      return count > LIMITS.valueBytes ? TOO_LARGE : { type, memoryBytes: count, replyBytes: count };
+    }
     if (count * MIN_MEMBER_BYTES > LIMITS.valueBytes) return TOO_LARGE;
+    const measured = (sizeBytes: number, expansion: number): MeasuredKey => ({
+      type,
+      memoryBytes: sizeBytes + count * OWN_OVERHEAD_BYTES,
+      replyBytes: sizeBytes * expansion + count * REPLY_OVERHEAD_BYTES,
+    });
     // Some hosting providers reject MEMORY USAGE.
-    let sizeBytes = await this.#ask<number | null>("memory", "usage", key, "samples", 0)
+    const usedBytes = await this.#ask<number | null>("memory", "usage", key, "samples", 0)
       .catch(nullIfRefused(/^/));
     // Skip a key that is far over the limit without scanning it, because even one chunk of it may be huge. The factor
     // of 4 allows for spare memory that Redis has allocated.
-    if (sizeBytes !== null && sizeBytes > 4 * LIMITS.valueBytes + count * MAX_OVERHEAD_BYTES) {
+    if (usedBytes !== null && usedBytes > 4 * LIMITS.valueBytes + count * MAX_OVERHEAD_BYTES) {
       return TOO_LARGE;
     }
-    if (sizeBytes === null || sizeBytes > LIMITS.valueBytes) {
-      sizeBytes = 0;
-      for await (const chunk of this.#chunks(key, type, count)) {
-        // denamo stores a sorted set's score in 8 bytes, however many digits it has.
-        chunk.forEach(({ length }, at) => sizeBytes! += type === "zset" && at % 2 === 1 ? 8 : length);
-        if (sizeBytes > 2 * LIMITS.valueBytes) return TOO_LARGE; // a scan may return members twice
-      }
+    const estimate = measured(usedBytes ?? this.memory.usedBytes, type === "list" ? MAX_LIST_COMPRESSION : 1);
+    if (usedBytes !== null && usedBytes <= LIMITS.valueBytes) return estimate;
+    let sizeBytes = 0;
+    for await (const chunk of this.#chunks(key, type, count, estimate.replyBytes)) {
+      // denamo stores a sorted set's score in 8 bytes, however many digits it has.
+      chunk.forEach(({ length }, at) => sizeBytes += type === "zset" && at % 2 === 1 ? 8 : length);
+      if (sizeBytes > 2 * LIMITS.valueBytes) return TOO_LARGE; // a scan may return members twice
     }
-    return { type, memoryBytes: sizeBytes + count * OWN_OVERHEAD_BYTES };
+    return measured(sizeBytes, 1);
   }
 
-  async #fetchAs(key: Uint8Array, type: MeasuredKey["type"]): Promise<FetchedKey | LeftKey> {
-    const [command, ...rest] = COMMANDS[type].read;
-    const [, , , [ttlMs, reply]] = await Promise.all([
-      this.#ask("multi"),
-      this.#ask("pttl", key),
-      this.#ask(command, key, ...rest),
-      this.#ask<[number, Uint8Array | Uint8Array[] | Error | null]>("exec"),
-    ]);
-    if (reply instanceof Error) throw this.#refusal(command, reply);
+  /** Returns null if the key must be read again, because it has changed meanwhile. */
+  async #fetchAs(key: Uint8Array, measured: MeasuredKey): Promise<FetchedKey | LeftKey | null> {
+    const { type } = measured;
+    const replies = await this.#readInTransaction(key, measured).catch(nullIfFull) ??
+      await this.#readWithoutTransaction(key, measured);
+    if (replies === null) return null;
+    const [ttlMs, reply] = replies;
+    if (reply instanceof Error) throw this.#connection.refusal(COMMANDS[type].read[0], reply);
     const isEmpty = Array.isArray(reply) && reply.length === 0;
     if (reply === null || isEmpty) return GONE;
     const held = type === "string"
@@ -242,70 +221,98 @@ export class RedisSource implements Disposable {
     return { ...held, ttlMs: ttlMs === -1 ? null : ttlMs };
   }
 
+  #readInTransaction(key: Uint8Array, { type, replyBytes }: MeasuredKey): Promise<KeyReplies> {
+    const [command, ...rest] = COMMANDS[type].read;
+    return this.memory.fit(replyBytes, async () => {
+      const replies = [
+        this.#connection.send("multi"),
+        this.#connection.send("pttl", key),
+        this.#connection.send(command, key, ...rest),
+        this.#connection.send<KeyReplies>("exec"),
+      ] as const;
+      await Promise.allSettled(replies); // the request is in flight until its last reply, also after an error
+      return (await Promise.all(replies))[3];
+    });
+  }
+
+  /**
+   * Reads a key from a Redis that is above `maxmemory`, where some versions reject even reads inside `MULTI`. The value
+   * and the time to live belong together if the expiry is the same before and after the read. Returns null otherwise.
+   */
+  async #readWithoutTransaction(
+    key: Uint8Array,
+    { type, replyBytes }: MeasuredKey,
+  ): Promise<KeyReplies | null> {
+    const [command, ...rest] = COMMANDS[type].read;
+    const startedAt = performance.now();
+    const [beforeMs, content] = await this.memory.fit(replyBytes, () =>
+      Promise.all([
+        this.#connection.send<number>("pttl", key),
+        this.#connection.send<KeyReplies[1]>(command, key, ...rest),
+      ]));
+    const afterMs = await this.#ask<number>("pttl", key);
+    if (beforeMs < 0 || afterMs < 0) return beforeMs === -1 && afterMs === -1 ? [-1, content] : null;
+    const maxDropMs = performance.now() - startedAt + TTL_MARGIN_MS;
+    return afterMs <= beforeMs && beforeMs - afterMs <= maxDropMs ? [afterMs, content] : null;
+  }
+
   /** Whether any field of a hash has its own time to live. `reply` is the hash's HGETALL reply. */
   async #expiresInParts(key: Uint8Array, reply: readonly Uint8Array[]): Promise<boolean> {
-    for (let at = 0; at < reply.length; at += 2 * CHUNK_MEMBERS) {
-      const fields = pairsOf(reply.slice(at, at + 2 * CHUNK_MEMBERS)).map(([field]) => field);
-      const ttls = await this.#ask<number[]>("hpttl", key, "fields", fields.length, ...fields);
+    const names = pairsOf(reply).map(([field]) => field);
+    // Here the request is the large part. Redis holds it twice: as it was received, and as arguments.
+    const fieldBytes = 2 * names.reduce((max, { length }) => Math.max(max, length), 0) + MAX_OVERHEAD_BYTES;
+    while (names.length > 0) {
+      const fitting = Math.floor(this.memory.budgetBytes / fieldBytes);
+      const fields = names.splice(-Math.max(1, Math.min(CHUNK_MEMBERS, fitting)));
+      const words = [key, "fields", fields.length, ...fields];
+      const ttls = await this.#askLarge<number[]>(fields.length * fieldBytes, "hpttl", ...words);
       if (ttls.some((ttlMs) => ttlMs >= 0)) return true;
     }
     return false;
   }
 
-  async *#chunks(key: Uint8Array, type: CollectionType, count: number): AsyncGenerator<Uint8Array[], void> {
-    if (type !== "list") return yield* this.#scan(COMMANDS[type].scan, key);
+  async *#chunks(
+    key: Uint8Array,
+    type: CollectionType,
+    count: number,
+    replyBytes: number,
+  ): AsyncGenerator<Uint8Array[], void> {
+    if (type !== "list") return yield* this.#scan(replyBytes, COMMANDS[type].scan, key);
     for (let at = 0; at < count; at += CHUNK_MEMBERS) {
-      yield await this.#ask<Uint8Array[]>("lrange", key, at, at + CHUNK_MEMBERS - 1);
+      yield await this.#askLarge<Uint8Array[]>(replyBytes, "lrange", key, at, at + CHUNK_MEMBERS - 1);
     }
   }
 
-  async *#scan(command: string, ...key: Uint8Array[]): AsyncGenerator<Uint8Array[], void> {
+  async *#scan(
+    replyBytes: number,
+    command: string,
+    ...key: Uint8Array[]
+  ): AsyncGenerator<Uint8Array[], void> {
     let cursor = "0";
     do {
-      const [next, chunk] = await this.#ask<[Uint8Array, Uint8Array[]]>(
-        command,
-        ...key,
-        cursor,
-        "count",
-        CHUNK_MEMBERS,
-      );
+      const words = [...key, cursor, "count", CHUNK_MEMBERS];
+      const [next, chunk] = await this.#askLarge<[Uint8Array, Uint8Array[]]>(replyBytes, command, ...words);
       yield chunk;
       cursor = decodeUtf8(next);
     } while (cursor !== "0");
   }
 
-  /**
-   * Sends a command immediately, so that the commands of one `MULTI` stay together. Keys must be passed as the
-   * `Buffer`s that an earlier reply returned.
-   */
-  async #ask<T>(command: string, ...words: (string | number | Uint8Array)[]): Promise<T> {
-    try {
-      return await this.#redis.callBuffer(command, words as string[]) as T;
-    } catch (error) {
-      if (error instanceof Error && error.name === "ReplyError") throw this.#refusal(command, error);
-      throw new CommandError(
-        `lost the connection to ${this.#name}: ${this.#problem ?? "it closed the connection"}`,
-        EXIT.connect,
-      );
-    }
+  /** Sends a command whose reply is a number or a word. */
+  #ask<T>(command: string, ...words: RedisWord[]): Promise<T> {
+    return this.#askLarge(0, command, ...words);
   }
 
-  #refusal(command: string, { message }: Error): SourceRefusal {
-    return new SourceRefusal(`${this.#name} refuses ${command.toUpperCase()}: ${message}`, message);
+  #askLarge<T>(replyBytes: number, command: string, ...words: RedisWord[]): Promise<T> {
+    return this.memory.fit(replyBytes, () => this.#connection.send<T>(command, ...words));
   }
 }
 
-const RESTLESS: LeftKey = { reason: "the key kept changing its type in Redis while it was being read" };
-
-/** Returns a handler that turns an error reply into null if it matches, and throws every other error. */
-function nullIfRefused(reply: RegExp): (error: unknown) => null {
-  return (error) => {
-    if (error instanceof SourceRefusal && reply.test(error.reply)) return null;
-    throw error;
-  };
-}
+const RESTLESS: LeftKey = {
+  reason: "the key kept changing its type or its expiry in Redis while it was being read",
+};
 
 const nullIfRetyped = nullIfRefused(/^WRONGTYPE/);
+const nullIfFull = nullIfRefused(/^(EXECABORT .*)?OOM /);
 
 /** Checks a server's reply to INFO. Returns why the server may not hold all current keys, or null if it does. */
 export function findUnfitness(info: string): string | null {
