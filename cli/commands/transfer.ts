@@ -4,8 +4,6 @@ import { Buffer } from "node:buffer";
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
-import type { Environment } from "../../storage/env/environment.ts";
-import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import {
   command,
   CommandError,
@@ -16,15 +14,9 @@ import {
   show,
   WHERE,
 } from "../common/command.ts";
-import {
-  type ExportedKey,
-  type ExportedName,
-  type ExportFormat,
-  type FormattedKey,
-  JSON_LINES,
-  readLine,
-} from "../common/exported.ts";
+import { type ExportedName, type ExportFormat, type FormattedKey, JSON_LINES } from "../common/exported.ts";
 import { booleanFlag, optional, withDefault } from "../common/flags.ts";
+import { importLine, parseLine } from "../common/import_line.ts";
 import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
@@ -168,8 +160,10 @@ export const importKeys = command({
     "FILE comes from denamo export; - reads standard input. Existing keys are overwritten with the values in the\n" +
     "file, other keys are left unchanged, and expired values are skipped. If the import stops early, it prints the\n" +
     "--skip value to resume with. You can also start over, because importing a line twice is harmless.\n" +
+    "A lock is written only if that raises its fencing token, and never while a client holds it.\n" +
     "--from copies a Redis server with its types, databases and TTLs; a URL that ends with /2 copies only database\n" +
-    "2. Keys that cannot be copied are listed on standard error, and the exit code is then 8.\n" +
+    "2. Keys that cannot be copied are listed on standard error, and the exit code is then 8. It is also 8 if\n" +
+    "Redis begins to evict keys during the import.\n" +
     "--if-absent writes only the keys that have no value, each with one atomic operation, and counts the others as\n" +
     "skipped. A missing key that has several values (siblings) in FILE is listed instead, with exit code 8.",
   examples: [
@@ -242,15 +236,16 @@ export const importKeys = command({
       forget();
     }
     const { skipped, notCopied } = unwritten;
+    const showsUnwritten = flags["if-absent"] || skipped + notCopied > 0;
     show(
       flags,
       context,
-      { ...sum, ...flags["if-absent"] && unwritten },
+      { ...sum, ...showsUnwritten && unwritten },
       ({ keys, values, expired }, paint) => {
         const parts = [`imported ${counted(keys, "key")} with ${counted(values, "value")}`];
         if (skipped > 0) parts.push(`skipped ${counted(skipped, "existing key")}`);
         if (expired > 0) parts.push(`${counted(expired, "value")} had expired`);
-        if (notCopied > 0) parts.push(`left out ${counted(notCopied, "key")} with several values`);
+        if (notCopied > 0) parts.push(`${counted(notCopied, "key")} could not be copied`);
         return `${notCopied > 0 ? paint.yellow("●") : paint.green("●")} ${parts.join("; ")}\n`;
       },
     );
@@ -287,14 +282,6 @@ async function openChecked({ terminal }: Context, path: string, skip: number) {
   return terminal.readLines(path);
 }
 
-function parseLine(number: number, text: string): ExportedKey {
-  try {
-    return readLine(text);
-  } catch (error) {
-    throw new CommandError(`line ${number}: ${reasonOf(error)}`);
-  }
-}
-
 /** Returns the lines after the first `skip` lines, each with its line number, until `isStopped` returns true. */
 async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: () => boolean) {
   let number = 0;
@@ -306,69 +293,6 @@ async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: 
   } catch (error) {
     throw new CommandError(`cannot read the input after line ${number}: ${reasonOf(error)}`);
   }
-}
-
-interface LineResult {
-  /** The numbers of written and of expired values. */
-  readonly values: number;
-  readonly expired: number;
-  /**
-   * Whether `--if-absent` skipped the key because it has a value. After a retry, that value may be from the first
-   * attempt.
-   */
-  readonly isSkipped?: boolean;
-  /** Set if `--if-absent` could not create a missing key, because one atomic write cannot store several values. */
-  readonly notCopied?: object;
-}
-
-/** Import one line of an export file. */
-async function importLine(
-  client: NodeClient,
-  environment: Environment,
-  [number, text]: readonly [number, string],
-  ifAbsent: boolean,
-): Promise<LineResult> {
-  if (text.trim() === "") return { values: 0, expired: 0 };
-  const line = parseLine(number, text);
-  const { key, database = 0 } = line;
-  const nowMs = environment.clock.wall();
-  const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
-  const expired = line.values.length - live.length;
-  const values = live.filter(({ value }) => value !== null).length;
-  // Skip leading deletes: a delete hides only the values listed before it, so they would have no effect.
-  const [first, ...others] = live.slice(live.findIndex(({ value }) => value !== null));
-  if (values === 0) return { values, expired };
-  const terms = ({ expiresMs, contentType }: typeof live[number]) => ({
-    ...REQUEST,
-    database,
-    ...(expiresMs !== null && { expiresAtMs: expiresMs }),
-    contentType,
-  });
-  const create = async (): Promise<LineResult> => {
-    const skipped = { values: 0, expired, isSkipped: true };
-    if (others.length === 0) {
-      const { isWritten } = await client.compareAndSet(key, first!.value!, terms(first!));
-      return isWritten ? { values, expired } : skipped;
-    }
-    if ((await client.get(key, { ...REQUEST, sloppy: false, database })).values.length > 0) return skipped;
-    const reason = "--if-absent cannot import a key with several values; keep one in the file, and retry";
-    return { values: 0, expired, notCopied: { line: number, database, ...shownBytes("key", key), reason } };
-  };
-  // A retry repeats all writes of this key. That creates no duplicates, because `set` replaces all earlier values.
-  const overwrite = async (): Promise<LineResult> => {
-    await client.set(key, first!.value!, terms(first!));
-    for (const other of others) {
-      // An empty context covers no value, so the delete becomes a sibling.
-      if (other.value === null) {
-        await client.delete(key, { ...REQUEST, database, context: new Uint8Array(0), isImport: true });
-      } else await client.put(key, other.value, { ...terms(other), isImport: true });
-    }
-    return { values, expired };
-  };
-  return await withRetries(environment, ifAbsent ? create : overwrite).catch((error) => {
-    if (isRequestFailure(error)) error.message += ` (line ${number})`;
-    throw error;
-  });
 }
 
 /** Returns how many of the `MAX_AT_ONCE` concurrent request slots a key takes up, based on its size. */

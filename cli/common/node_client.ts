@@ -8,7 +8,7 @@ export type NodeClient =
   & Pick<
     Client,
     | ("get" | "put" | "set" | "delete" | "list" | "listed" | "ping" | "admin" | typeof Symbol.asyncDispose)
-    | ("compareAndSet" | "submitGet" | "submitPut" | "watch")
+    | ("compareAndSet" | "lock" | "submitGet" | "submitPut" | "watch")
   >
   & Partial<Pick<Client, "clusterId">>;
 

@@ -219,6 +219,9 @@ export class CliWorld implements Context, Terminal {
       list: () => {
         throw new Error("the keys of this test cannot be listed in order");
       },
+      lock: () => {
+        throw new Error("the keys of this test cannot be locked");
+      },
       watch: () => {
         throw new Error("the keys of this test cannot be watched");
       },

@@ -36,7 +36,12 @@ Deno.test("import --if-absent keeps types and expiry, skips existing keys, lists
     const missing = [
       lineOf("deleted", { value: "<p>", expiresMs: nowMs + 3_600_000, contentType: "text/html" }),
       lineOf("expired", { zset: [["ann", 1.5]] }),
-      ...[3, 16].map((database) => JSON.stringify({ database, key: "set", values: [old] })),
+      JSON.stringify({ database: 3, key: "set", values: [old] }),
+      JSON.stringify({
+        database: 16,
+        key: "set",
+        values: [{ value: '{"token":1,"holder":null,"endsMs":0}' }],
+      }),
     ];
     const lines = [
       lineOf("siblings", old, { value: "other" }),
