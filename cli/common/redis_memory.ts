@@ -21,7 +21,7 @@ const STALE_MS = 1_000;
 const REQUEST_BYTES = 20 * 1024;
 /** This much free memory is left unused, because Redis allocates a latency histogram at the first use of a command. */
 const RESERVED_BYTES = 512 * 1024;
-/** The replies in flight may take this share of the free memory. The rest is left to the allocator and other clients. */
+/** The replies in flight may take this share of the free memory. The rest is for the allocator and other clients. */
 const USED_SHARE = 0.5;
 /** A source that has evicted keys before counts as still evicting if it uses this share of `maxmemory`. */
 const FULL_SHARE = 0.9;

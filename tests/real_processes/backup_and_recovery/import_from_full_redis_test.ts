@@ -5,6 +5,7 @@
 
 import { Buffer } from "node:buffer";
 import type { Redis } from "ioredis";
+import { parseRedisUrl, RedisSource } from "../../../cli/common/redis_source.ts";
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
@@ -88,6 +89,35 @@ test("import --from copies a Redis that is above maxmemory, with its times to li
   for (const [, key, options] of asked) {
     const { ttlMs = 0 } = options as { ttlMs?: number };
     assertEquals(Math.ceil(ttlMs / 3_600_000), String(key).startsWith("key") ? 1 : 0);
+  }
+});
+
+test("a key of a full Redis that is replaced during its read never gets the new value's time to live", async () => {
+  await using server = await startRedis();
+  const { redis } = server;
+  await redis.set("other", "v".repeat(2 * MIB));
+  using source = new RedisSource(parseRedisUrl(server.url));
+  await source.open();
+  const key = Buffer.from("key");
+  const fit = source.memory.fit.bind(source.memory);
+  for (const ttlSeconds of [null, 60, 7_200]) {
+    await redis.set(key, "old", "EX", 3_600);
+    const measured = await source.measure(key);
+    await leaveFree(redis, -MIB);
+    source.memory.fit = async (replyBytes, send) => {
+      const reply = await fit(replyBytes, send);
+      if (String(reply).endsWith(",old")) {
+        await redis.config("SET", "maxmemory", 0);
+        await redis.set(key, "new");
+        if (ttlSeconds !== null) await redis.expire(key, ttlSeconds);
+      }
+      return reply;
+    };
+    const fetched = await source.fetch(key, measured);
+    assert("value" in fetched);
+    const value = decodeUtf8(fetched.value);
+    const minutes = fetched.ttlMs && Math.ceil(fetched.ttlMs / 60_000);
+    assertEquals(minutes, value === "old" ? 60 : ttlSeconds && ttlSeconds / 60, value);
   }
 });
 
