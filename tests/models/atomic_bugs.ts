@@ -14,6 +14,7 @@ import * as mergeModule from "../../actors/dynamo/object/merge.ts";
 import * as objectModule from "../../actors/dynamo/object/object.ts";
 import * as winnerModule from "../../actors/dynamo/object/winner.ts";
 import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
+import { giveChangesOwnTime } from "../sim/planted/write_times.ts";
 import { watchOnlyExistence, watchOnlyTheRead } from "../sim/planted/watch.ts";
 import { AtomicNode, ModelHost, ModelLeader } from "./atomic_node.ts";
 import { isSameObject, ModelStore, TERM_KEY } from "./atomic_store.ts";
@@ -179,6 +180,8 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   // Bugs in choosing which of several concurrent versions wins
   bug("a change carries the present time in place of the write time of its base", "ties", 4, () =>
     mischange(({ inherited: _, ...rest }) => rest), VANISHES),
+  bug("a change that replaces the value or finds none carries the present time", "lostLogouts", 1, giveChangesOwnTime,
+    "a change undoes an overwrite"),
   bug("a set hides the changes that were made after it had failed", "failedSets", 21, () =>
     substitute(winnerModule, (original) => ({
       isHidden: (sibling, siblings) =>

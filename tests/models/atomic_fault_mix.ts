@@ -75,6 +75,8 @@ export interface FaultMix {
   readonly idles: boolean;
   /** The resolution of the wall clocks. With a coarse clock, many versions get the same timestamp. */
   readonly resolution: number;
+  /** The length of a tick. With short ticks, whole calls fit into the second in which a `set` races with a change. */
+  readonly tickMs: number;
   /**
    * The probability that a fault hits a node just after it creates a version (`atCreate`), or just after it responds to
    * another node as a replica (`atAnswer`).
@@ -85,6 +87,20 @@ export interface FaultMix {
 
 const PLAIN = { idles: false, timeout: 20, keys: 1, loss: 0, ttls: 0, syncs: 1, faults: [] };
 const RIVALS = { ...PLAIN, rivals: 1, think: 20 };
+const QUICK = { tickMs: 20, resolution: 1 };
+const OVERWRITTEN = [
+  "replace",
+  "erase",
+  "cas",
+  "cas",
+  "watch",
+  "nx",
+  "append",
+  "del",
+  "get",
+  "get",
+  "get",
+] as const;
 
 // deno-fmt-ignore
 export const FAULT_MIXES = {
@@ -212,6 +228,13 @@ export const FAULT_MIXES = {
   blindBesidePlain: {
     ...PLAIN, calls: ["set", "set", "set", "replace", "put", "update", "get", "peek"], rivals: 0.1, lostWrites: 0.3,
   },
+  lostLogouts: { ...PLAIN, ...QUICK, calls: OVERWRITTEN, rivals: 0, lostWrites: 0.1, slow: 0.1, think: 5, repairs: 60 },
+  racesWithFaults: { ...QUICK, calls: [...OVERWRITTEN, "set", "expire"], keys: 2, loss: 0, lostWrites: 0.1, slow: 0.1 },
+  quickSiblings: {
+    ...RIVALS, ...QUICK, calls: ["append", "append", "cas", "cas", "put", "put", "get", "peek"], lostWrites: 0.4,
+    think: 5, timeout: 8,
+  },
+  quickEverything: { ...QUICK, calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
   everything: { calls: [...ATOMIC_CALLS, ...PLAIN_WRITES, "watch", "append", "peek", "peek"] },
 } satisfies Record<string, Partial<FaultMix>>;
 
@@ -237,6 +260,7 @@ export function drawFaultMix(name: FaultMixName, random: SimulatedRandom): Fault
     resolution: random.pick([1, 1, 16]),
     atCreate: random.pick([0.03, 0.1, 0.3]),
     atAnswer: random.pick([0, 0.01]),
+    tickMs: 600,
     hedges: false,
     ownerCounts: null,
     ...FAULT_MIXES[name],

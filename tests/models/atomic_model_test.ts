@@ -41,6 +41,7 @@ const EVENTS = [
   "watched steps: written",
   "watched steps: refused",
   "re-sent writes",
+  "linearizable keys with overwrites",
   "expired values",
   "collected tombstones",
   ...[1, 2, 3].map((count) => `moves: ${count} new owners`),

@@ -25,7 +25,7 @@ import {
 import { compareDots, type Dot } from "../../actors/dynamo/object/version_vector.ts";
 import type { Term } from "../../actors/dynamo/object/winner.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
-import { FOREVER, type ModelStart, msOf, TICKS, type TimedWorld } from "./atomic_world.ts";
+import { FOREVER, type ModelStart, TICKS, type TimedWorld } from "./atomic_world.ts";
 import { ModelViolation } from "./scheduler.ts";
 
 /** The stored objects of the partition, by index: the keys 0 and 1, and then the leader's term (`TERM_KEY`). */
@@ -238,6 +238,6 @@ export class ModelStore {
 
   #wallMs(): number {
     const { now, faultMix: { resolution } } = this.world;
-    return msOf(Math.floor((now + this.skew) / resolution) * resolution);
+    return this.world.msOf(Math.floor((now + this.skew) / resolution) * resolution);
   }
 }

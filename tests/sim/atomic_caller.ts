@@ -45,7 +45,15 @@ interface AtomicOptions {
   readonly signal?: AbortSignal;
 }
 
-const WRITING: ReadonlySet<AtomicVerb> = new Set(["SET", "SETNX", "GETSET", "APPEND", "compareAndSet"]);
+const WRITING: ReadonlySet<AtomicVerb> = new Set([
+  "SET",
+  "SETNX",
+  "SETXX",
+  "GETSET",
+  "APPEND",
+  "compareAndSet",
+  "set",
+]);
 const timeoutMs = REDIS_TIMEOUT_MS;
 
 /**
@@ -59,6 +67,13 @@ function padded({ key, id, value }: ClientOperation, sizeBytes: number): string 
   if (typeOf(key) !== "anytype" || value === null) return value;
   if (sizeBytes > 0) return value + PADDING.repeat(Math.ceil(sizeBytes / PADDING.length));
   return id % 2 === 0 ? value + PADDING : value;
+}
+
+/** Returns the values of a read as the history records them. For an `overwritten` key, that is only the winner. */
+function textsOf(key: string, found: GetResult): string[] {
+  if (typeOf(key) !== "overwritten") return found.texts();
+  const { winner, isDeleted } = found.ranking;
+  return isDeleted ? [] : found.texts().slice(winner, winner + 1);
 }
 
 /**
@@ -77,17 +92,21 @@ function scriptOf(lines: readonly string[]): string {
 export class AtomicCaller {
   readonly #seen = new Map<string, Seen>();
 
-  /** @param name the client's name in the history */
+  /**
+   * @param name the client's name in the history
+   * @param plainQuorum the lower of the cluster's R and W, which `set` and `delete` use
+   */
   constructor(
     readonly name: string,
     public client: Client,
     readonly strings: RedisStrings,
     readonly history: History,
+    readonly plainQuorum = 1,
   ) {}
 
   /** Remembers the result of the read `id`, so that the next compare-and-set of the key expects that value. */
   remember(key: string, id: number, found: GetResult): void {
-    this.#seen.set(key, { id, context: found.context, expected: [found.texts()[0] ?? null] });
+    this.#seen.set(key, { id, context: found.context, expected: [textsOf(key, found)[0] ?? null] });
   }
 
   /**
@@ -105,6 +124,7 @@ export class AtomicCaller {
       ...{ client: this.name, kind: "atomic", verb, key, value, timeoutMs, isFinal, quorum: 1 },
       ...(ttlMs !== undefined && { ttlMs }),
       ...(verb === "compareAndSet" && { context: seen?.id ?? null, expected: seen?.expected ?? [null] }),
+      ...((verb === "set" || verb === "delete") && { quorum: this.plainQuorum }),
       ...(isShared && asPlainCall(verb, value)),
     });
     try {
@@ -132,19 +152,30 @@ export class AtomicCaller {
     if (verb === "get") {
       const found = await this.client.get(key, { timeoutMs, linearizable: true });
       this.remember(key, id, found);
-      return found.texts();
+      const texts = textsOf(key, found);
+      if (texts.length < found.values.length) {
+        operation.losers = found.texts().filter((_, at) => texts.length === 0 || at !== found.ranking.winner);
+      }
+      return texts;
+    }
+    if (verb === "set" || verb === "delete") {
+      const written = value === null
+        ? await this.client.delete(key, options)
+        : await this.client.set(key, value, { ...options, contentType: null });
+      operation.saidSloppy = written.sloppy;
+      return [];
     }
     if (verb === "compareAndSet") {
       const context = this.#seen.get(key)?.context;
       const asked = { ...options, contentType: null, ...(context && { context }) };
       const result = await this.client.compareAndSet(key, value, asked);
-      if (!result.isWritten) return result.current.texts();
+      if (!result.isWritten) return textsOf(key, result.current);
       if (!isShared) this.#seen.set(key, { id, context: result.context, expected: [value] });
       return [WRITTEN];
     }
     const expiry = ttlMs === undefined ? [] : verb === "PEXPIRE" ? [ttlMs] : ["PX", ttlMs];
-    const words = verb === "SETNX"
-      ? ["SET", key, value, "NX"]
+    const words = verb === "SETNX" || verb === "SETXX"
+      ? ["SET", key, value, verb.slice("SET".length)]
       : [verb, key, ...value === null ? [] : [value]];
     const reply = await this.strings.ask([...words, ...expiry].join(" "));
     return reply === null ? [] : [unpadded(reply)];

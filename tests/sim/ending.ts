@@ -73,7 +73,8 @@ export async function endingOf(
     const caller = new Caller(`final${index}`, client, history, plan.quorum, strings);
     for (const key of [...keysOf(plan), "last"]) {
       const verb = typeOf(key) === "anytype" ? "MULTI reads" : index % 2 ? "get" : "GET";
-      if (isLinearizable(key)) await caller.atomic!.call(verb, key, { isFinal: true });
+      const isAtomic = isLinearizable(key) || typeOf(key) === "overwritten";
+      if (isAtomic) await caller.atomic!.call(verb, key, { isFinal: true });
       else await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
     }
     if (strings && index === clients.length - 1) {

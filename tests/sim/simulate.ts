@@ -11,6 +11,7 @@ import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
 import { VOTED } from "../../actors/membership/rebalancer.ts";
 import { findStaleLeaves } from "../../actors/replica_store/testing/saved_index.ts";
 import { CRASHED } from "../../actors/runtime/cell.ts";
+import { EPOCH_MS } from "../../storage/env/simulated/clock.ts";
 import { FAULTS, MEMBERSHIP } from "../../storage/env/simulated/faults.ts";
 import type { CapturedPacket } from "../../storage/env/simulated/links.ts";
 import type { LogLine, Simulation } from "../../storage/env/simulated/simulation.ts";
@@ -21,6 +22,7 @@ import type { NodeOptions } from "../../net/server/node.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import { check, type Ending, type Evidence, lateRetries, type Violation } from "./checkers/checkers.ts";
 import { Copies } from "./checkers/copies.ts";
+import { Disturbances } from "./checkers/disturbances.ts";
 import { Durability } from "./checkers/durability.ts";
 import { clockErrorOf } from "./checkers/expired.ts";
 import { CONNECT_MS, endingOf, SETTLE_MS, untilTablesAreRebuilt } from "./ending.ts";
@@ -96,6 +98,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const endsMs: number[] = [];
   let hintActors = 0;
   const resent = new Resent();
+  const disturbances = new Disturbances();
   const durability = new Durability(plan.members, plan.zones && plan.hosts);
   let world: Simulation | null = null;
   const copies = new Copies(plan, () => world?.now() ?? 0);
@@ -118,7 +121,11 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
         logged.push(...await checkSavedLeaves(index, store));
       },
       onHintActor: () => hintActors++,
-      onCreated: (write) => resent.onCreated(write, world?.now() ?? 0),
+      onCreated: (write) => {
+        const atMs = world?.now() ?? 0;
+        resent.onCreated(write, atMs);
+        disturbances.onCreated(write, atMs, EPOCH_MS + atMs);
+      },
       watch: (index, opened, directory, store) => {
         const engine = store === "data" ? copies.watch(opened, index) : opened;
         const disk = () => world?.disk(`node${index + 1}`) ?? null;
@@ -163,6 +170,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const { operations } = history;
   for (const operation of operations) {
     operation.isTwice = resent.isTwice(operation);
+    operation.isDisturbed = disturbances.isDuring(operation);
     if (operation.quorum === 1) operation.safeMs = copies.safeMs(operation);
     Object.assign(operation, judgeUnanswered(operation, cluster.faultLog, plan));
   }
@@ -176,7 +184,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     lateRetries: lateRetries(evidence),
     undecided: countUndecided(evidence),
     injected: Object.fromEntries([...world.injected].sort(([a], [b]) => a < b ? -1 : 1)),
-    figures: figuresOf(operations, cluster, ending, endsMs, past),
+    figures: figuresOf(evidence, cluster, endsMs, past),
     waits: waits.counts,
     traceHash: world.traceHash,
     trace: world.trace(),

@@ -80,7 +80,7 @@ export interface Witness {
   /** Called when a hint store starts, and whenever it creates a version under a further writer id. */
   onHintActor(): void;
   /** Called whenever a node stores a version. The first call for a version therefore marks its creation. */
-  onCreated(write: Pick<Write, "requestId" | "value" | "attempt">): void;
+  onCreated(write: Pick<Write, "requestId" | "value" | "attempt" | "wallMs">): void;
 }
 
 /** Internal node options: either the same for all nodes, or a function of the node's index. */
@@ -99,11 +99,11 @@ export function smallNodes(
   const withWitness = (engine: Engine, store: StoreKind): Engine => {
     let ownIds = 0;
     if (store === "hints") onHintActor();
-    return watchVersions(engine, store, ({ dot, requestId, tombstone, value }) => {
+    return watchVersions(engine, store, ({ dot, requestId, tombstone, value, wallMs }) => {
       // A resent write has its request id as its writer id, and its attempt number as its counter. Atomic changes and
       // leader terms look similar, because their request id is their store's id, but they are never resent.
       const attempt = dot.writerId === requestId && !requestId.startsWith(STORE_PREFIX) ? dot.counter : 0;
-      onCreated({ requestId, attempt, value: tombstone ? null : value });
+      onCreated({ requestId, attempt, wallMs, value: tombstone ? null : value });
       if (attempt > 0 || writers.has(dot.writerId)) return;
       writers.add(dot.writerId);
       if (store === "hints" && ++ownIds > 1) onHintActor();

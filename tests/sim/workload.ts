@@ -71,7 +71,8 @@ export class Caller {
     this.#history = history;
     this.#defaults = defaults;
     this.#strings = strings;
-    this.atomic = strings && new AtomicCaller(name, client, strings, history);
+    this.atomic = strings &&
+      new AtomicCaller(name, client, strings, history, Math.min(defaults.r, defaults.w));
   }
 
   /** Closes the native client. */

@@ -1,11 +1,13 @@
 /** Infers from the command and the reply of an atomic call whether the call modified its key. */
 
+import { typeOf } from "../plans/key_types.ts";
 import { type ClientOperation, WRITTEN } from "./history.ts";
 import { hasWrittenNothing, isStepVerb, onlyRead, STEPS } from "./redis_model.ts";
 
 /** Groups the calls on linearizable keys (those that get only atomic calls) by key. */
 export function atomicCallsByKey(operations: readonly ClientOperation[]): ClientOperation[][] {
-  return [...Map.groupBy(operations.filter(({ kind }) => kind === "atomic"), ({ key }) => key).values()];
+  const calls = operations.filter(({ kind, key }) => kind === "atomic" && typeOf(key) !== "overwritten");
+  return [...Map.groupBy(calls, ({ key }) => key).values()];
 }
 
 /** Whether the call is read-only, regardless of the key's state. */
@@ -20,7 +22,7 @@ export function isQuiet(call: ClientOperation): boolean {
   if (isStepVerb(verb)) return hasWrittenNothing(verb, values);
   const [reply] = values;
   if (verb === "compareAndSet") return reply !== WRITTEN;
-  if (verb === "SETNX") return reply === undefined;
+  if (verb === "SETNX" || verb === "SETXX") return reply === undefined;
   return isRead(call) || reply === "0";
 }
 

@@ -38,6 +38,7 @@ import {
 import type { Evidence, Sentence, Violation } from "./evidence.ts";
 import { atomicCallsAreLinearizable } from "./linearizable.ts";
 import { listingsKeepToTheirQueries } from "./listings.ts";
+import { changesUndoNoOverwrite, racesLeaveNoSiblings } from "./overwrites.ts";
 
 export type { Ending, Evidence, NodeView, ReplicaState, TreeState, Violation } from "./evidence.ts";
 
@@ -48,8 +49,14 @@ type Checker = (evidence: Case) => Violation[];
 const SENTENCES: readonly (readonly [Sentence, readonly Checker[]])[] = [
   // An acknowledged write is on two disks. In addition, `durability.ts` inspects the simulated disks directly.
   [1, [acknowledgedWritesAreKept]],
-  // Atomic calls and Redis commands are linearizable.
-  [2, [atomicCallsAreLinearizable, refusalsHaveCauses, portsAgree]],
+  // Atomic calls and Redis commands are linearizable, also together with prompt `set`s and `delete`s.
+  [2, [
+    atomicCallsAreLinearizable,
+    refusalsHaveCauses,
+    portsAgree,
+    changesUndoNoOverwrite,
+    racesLeaveNoSiblings,
+  ]],
   // Plain (non-atomic) writes need any two machines. Among `set`s and `delete`s the last write wins, and concurrent
   // `put`s and `update`s are all kept.
   [3, [siblingsAreConcurrent, latestOverwriteWins, quorumsAreFound]],

@@ -109,7 +109,8 @@ export function replicasHoldWhatIsRead({ ending, keys }: Case): Violation[] {
       }
       // Skip keys that get atomic calls: their leader may write the same tombstone again, and the deletes of a
       // linearizable key are not listed in `writes`.
-      if (siblings.length - held.length > deletes && type !== "shared" && !isLinearizable(key)) {
+      const getsAtomicCalls = type === "shared" || type === "overwritten" || isLinearizable(key);
+      if (siblings.length - held.length > deletes && !getsAtomicCalls) {
         wrong.push("more tombstones than deletes");
       }
       const counters = version.map(counted);
@@ -225,7 +226,7 @@ export function nothingPilesUp(
   }
   const writers = new Set(replicas.flatMap(({ key, version }) => {
     const ids = version.map((entry) => counted(entry)[0]);
-    const isMixed = typeOf(key) === "shared" || typeOf(key) === "counter";
+    const isMixed = ["shared", "counter", "overwritten"].includes(typeOf(key)!);
     return isMixed ? ids.map((id) => id.replace(REWRITE_MARKER, STORE_PREFIX)) : ids;
   }));
   const stores = [...writers].filter((actor) => actor.startsWith(STORE_PREFIX)).length;

@@ -16,10 +16,13 @@ export type CallOutcome =
   /** The call has not ended. */
   | "open";
 
-/** The names of the atomic calls: Redis commands in capitals (SETNX is `SET … NX`), and native client methods. */
+/**
+ * The names of the calls on keys that must be linearizable: Redis commands in capitals (SETNX is `SET … NX`, and SETXX
+ * is `SET … XX`), and native client methods. `set` and `delete` are plain writes, which only `overwritten` keys get.
+ */
 export const ATOMIC_VERBS = [
-  ...["GET", "SET", "DEL", "SETNX", "GETSET", "APPEND", "INCR", "PEXPIRE", "PERSIST"] as const,
-  ...["get", "compareAndSet", "increment"] as const,
+  ...["GET", "SET", "DEL", "SETNX", "SETXX", "GETSET", "APPEND", "INCR", "PEXPIRE", "PERSIST"] as const,
+  ...["get", "compareAndSet", "increment", "set", "delete"] as const,
   ...Object.keys(STEPS) as StepVerb[],
 ] as const;
 
@@ -122,8 +125,8 @@ export interface ClientOperation {
   /** The values that a read returned. For a listing: the keys of its entries. */
   values: readonly string[];
   /**
-   * For a read of a counter through the native client: the siblings among `values` that lost to the winning value.
-   * Redis clients do not see these siblings.
+   * For a native read of a counter or an `overwritten` key: the siblings that lost to the winning value. Redis clients
+   * do not see these siblings. They are among `values` only for a counter.
    */
   losers?: readonly string[];
   /** For a `list` call: the options that the client passed. */
@@ -143,6 +146,8 @@ export interface ClientOperation {
    * two.
    */
   isTwice?: boolean;
+  /** Whether a plain write was retried or got its time from a slow clock while this call ran (see `disturbances.ts`). */
+  isDisturbed?: boolean;
   /**
    * For a write with W = 1: the time from which it must survive data loss, because it is durable on disks that no fault
    * will damage (see `copies.ts`). If absent, that time never comes.

@@ -32,10 +32,10 @@ export type Writes = bigint;
 const LATE_MS = 2_000;
 
 /** Unless a clock fault is injected, a version's timestamp differs from the true time by less than this. */
-const WRITE_TIME_ERROR_MS = 50;
+export const WRITE_TIME_ERROR_MS = 50;
 
-/** If an increment misses a `set` and begins within this time after it, the `set` may be ordered last and win. */
-const RACE_MS = 1_000;
+/** If an atomic change misses a `set` and begins within this time after it, the `set` may be ordered last and win. */
+export const RACE_MS = 1_000;
 
 /** The empty set. */
 export const NONE: Writes = 0n;
@@ -409,7 +409,7 @@ export class KeyHistory {
     const plainMs = Math.min(byClockMs, Math.max(harmlessMs, ...losers.map(({ endMs }) => endMs)));
     const isLate = this.#mayBeLate(this.writes[index]!);
     return this.#where(({ startMs, adds, verb }) =>
-      startMs < (isLate && (adds || verb) ? byClockMs + (adds ? RACE_MS : 0) : plainMs)
+      startMs < (isLate && (adds || verb) ? byClockMs + RACE_MS : plainMs)
     );
   }
 

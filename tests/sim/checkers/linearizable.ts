@@ -34,7 +34,7 @@ import {
 } from "./redis_model.ts";
 
 /** The search for one key gives up after this many steps. */
-const MAX_STEPS = 200_000;
+export const MAX_STEPS = 200_000;
 
 /** The value of a key, and the earliest and the latest true time at which it expires. */
 interface Held {
@@ -84,6 +84,9 @@ const RULES: Readonly<Record<AtomicVerb, Rule>> = {
   get: read,
   SET: (_, next) => ({ reply: ["OK"], next }),
   SETNX: (found, next) => found ? { reply: [] } : { reply: ["OK"], next },
+  SETXX: (found, next) => found ? { reply: ["OK"], next } : { reply: [] },
+  set: (_, next) => ({ reply: [], next }),
+  delete: () => ({ reply: [], next: null }),
   GETSET: (found, next) => ({ reply: shown(found), next }),
   DEL: (found) => found ? { reply: ONE, next: null } : { reply: ZERO },
   APPEND: (found, given) => {

@@ -69,16 +69,13 @@ const PLAIN = 0.6;
 export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
   const isExpiring = random.chance(EXPIRING);
   const faults = isExpiring ? withOneWrongClock(plan, random.fork("clock")) : plan.faults;
-  const moments = faults.flatMap(({ atMs, lastsMs }) => [atMs, atMs + lastsMs]).filter((ms) =>
-    ms < plan.forMs
-  );
   // In half of the histories, omit some commands. The remaining ones then race more often, and values can grow for a
   // long time without being overwritten.
   const absent = new Set(
     random.chance(0.5) ? [] : COMMON.filter((verb) => verb !== "GET" && random.chance(0.6)),
   );
   const rounds = plan.clients[0]!.map(() => ({
-    atMs: moments.length > 0 && random.chance(0.5) ? random.pick(moments) : random.between(0, plan.forMs),
+    atMs: drawRoundMs({ faults, forMs: plan.forMs }, random),
     key: random.integer(TYPES.length),
   })).sort((a, b) => a.atMs - b.atMs);
   const firstFamily = random.integer(FAMILIES.length);
@@ -96,7 +93,7 @@ export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
         ...VERBS[type]!.filter((verb) => type === "shared" || !absent.has(verb as never)),
         ...isExpiring ? EXPIRY_VERBS : [],
       ];
-      const at = { atMs: Math.max(0, Math.round(atMs - own.between(0, TOGETHER_MS))), key };
+      const at = { atMs: drawStartMs(atMs, own), key };
       const draw = () =>
         type === "shared" && own.chance(PLAIN)
           ? plainCalls(own)
@@ -113,6 +110,20 @@ export function withAtomicCalls(plan: Plan, random: SimulatedRandom): Plan {
   return { ...plan, keys: TYPES.length, types: TYPES, clients, faults, timeoutMs: LIMITS.defaultDeadlineMs };
 }
 
+/** Draws the time of a round. Half of the rounds coincide with the beginning or the end of a fault. */
+export function drawRoundMs(
+  { faults, forMs }: Pick<Plan, "faults" | "forMs">,
+  random: SimulatedRandom,
+): number {
+  const moments = faults.flatMap(({ atMs, lastsMs }) => [atMs, atMs + lastsMs]).filter((ms) => ms < forMs);
+  return moments.length > 0 && random.chance(0.5) ? random.pick(moments) : random.between(0, forMs);
+}
+
+/** Draws the time at which one client begins its calls of the round at `roundMs`. */
+export function drawStartMs(roundMs: number, random: SimulatedRandom): number {
+  return Math.max(0, Math.round(roundMs - random.between(0, TOGETHER_MS)));
+}
+
 type DrawnCall = Pick<PlannedCall, "kind"> & Partial<PlannedCall>;
 
 function plainCalls(random: SimulatedRandom): DrawnCall[] {
@@ -120,7 +131,8 @@ function plainCalls(random: SimulatedRandom): DrawnCall[] {
   return random.chance(0.6) ? [{ kind: "get" }, { ...write, informed: true }] : [write];
 }
 
-function atomicCalls(
+/** Plans one call of `verb`. A compare-and-set usually comes with a read before it. */
+export function atomicCalls(
   verb: AtomicVerb,
   type: KeyType,
   isExpiring: boolean,

@@ -8,6 +8,8 @@
  * - A `register` or a `number` gets only atomic calls, and must be linearizable.
  * - An `anytype` key must be linearizable too, and holds a string, hash, set, sorted set or list at different times.
  * - A `shared` key gets both atomic and non-atomic writes.
+ * - An `overwritten` key gets atomic calls, `set` and `delete`, and must be linearizable until a fault disturbs a `set`
+ *   or `delete`.
  *
  * Reading a counter returns only a number. To reveal which writes the number contains, each write adds or sets a
  * different power of ten. Each digit then tells how often one write was applied: 1011 contains the first, second and
@@ -17,7 +19,16 @@
 import type { Plan } from "./plan.ts";
 
 /** All key types. The comment at the top of this file describes them. */
-export const KEY_TYPES = ["counter", "plain", "string", "register", "number", "shared", "anytype"] as const;
+export const KEY_TYPES = [
+  "counter",
+  "plain",
+  "string",
+  "register",
+  "number",
+  "shared",
+  "anytype",
+  "overwritten",
+] as const;
 
 /** One of {@link KEY_TYPES}. */
 export type KeyType = (typeof KEY_TYPES)[number];

@@ -12,6 +12,7 @@ import { withCallOptions } from "./call_options.ts";
 import { withListings } from "./list_calls.ts";
 import { withMachines } from "./machines.ts";
 import { withOperators } from "./operators.ts";
+import { withOverwrites } from "./overwrites.ts";
 import type { Plan } from "./plan.ts";
 import { withSessions } from "./sessions.ts";
 import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
@@ -36,6 +37,7 @@ export const KIND_NAMES = [
   "limits",
   "lists",
   "machines",
+  "overwrites",
 ] as const;
 
 /** One of {@link KIND_NAMES}. */
@@ -89,6 +91,10 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
     adjust: withListings,
   },
   machines: { what: "the nodes of a machine fail, join and leave together", adjust: withMachines },
+  overwrites: {
+    what: "atomic calls race with set and delete, and must not undo them",
+    adjust: withOverwrites,
+  },
 };
 
 /**
@@ -110,6 +116,8 @@ const ZONES_EVERY = 10;
 const LIMITS_EVERY = 4;
 /** One in this many of the remaining histories tests `list`, with the same tag on all keys. */
 const LISTS_EVERY = 4;
+/** One in this many of the remaining histories mixes atomic calls with `set` and `delete`. */
+const OVERWRITES_EVERY = 3;
 /** Half of the histories that remain after all the choices above get one of these kinds. The other half is `mixed`. */
 const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "operators"];
 
@@ -123,5 +131,6 @@ export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("zones").integer(ZONES_EVERY) === 0) return "zones";
   if (random.fork("small limits").integer(LIMITS_EVERY) === 0) return "limits";
   if (random.fork("tags").integer(LISTS_EVERY) === 0) return "lists";
+  if (random.fork("overwrites").integer(OVERWRITES_EVERY) === 0) return "overwrites";
   return random.chance(0.5) ? "mixed" : random.pick(USUAL);
 }

@@ -21,6 +21,7 @@ import { TREE_BUGS } from "./trees.ts";
 import { LISTING_BUGS } from "./listings.ts";
 import { TYPE_BUGS } from "./types.ts";
 import { VERSION_BUGS } from "./versions.ts";
+import { WRITE_TIME_BUGS } from "./write_times.ts";
 
 /** The planted bugs of all subjects that have a plan of calls and faults, in one list. */
 export const PLANTED: readonly Bug[] = [
@@ -39,6 +40,7 @@ export const PLANTED: readonly Bug[] = [
   ...TYPE_BUGS,
   ...LISTING_BUGS,
   ...ATOMIC_BUGS,
+  ...WRITE_TIME_BUGS,
   ...STEP_BUGS,
 ];
 

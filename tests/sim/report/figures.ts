@@ -2,8 +2,9 @@
 
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { nodeName } from "../../../net/test_cluster/instruments/indexes.ts";
-import type { Ending, NodeView } from "../checkers/checkers.ts";
+import type { Evidence, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
+import { countJudgedOverwrites } from "../checkers/overwrites.ts";
 import type { Past } from "../past.ts";
 import { resumedMoves } from "./census.ts";
 
@@ -36,6 +37,7 @@ export const FIGURES = [
   "operations",
   "atomic calls",
   "atomic in doubt",
+  "judged overwrites",
   "aborted in doubt",
   "closed in doubt",
   "taken back",
@@ -64,12 +66,12 @@ const QUORUM_FAILURES = /quorum-unmet|unavailable|timeout/;
 
 /** Counts the events of one history. A node resets its counters when it restarts, so some counts are too low. */
 export function figuresOf(
-  operations: readonly ClientOperation[],
+  evidence: Evidence,
   cluster: Cluster,
-  { nodes }: Ending,
   endsMs: readonly number[],
   past: Past | null,
 ): Readonly<Record<Figure, number>> {
+  const { operations, ending: { nodes } } = evidence;
   const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
   const count = (isIn: (operation: ClientOperation) => boolean) => operations.filter(isIn).length;
   const countInDoubt = (cause: RegExp) =>
@@ -89,6 +91,7 @@ export function figuresOf(
     operations: operations.filter(({ outcome }) => outcome === "ok").length,
     "atomic calls": operations.filter(({ verb, outcome }) => verb && outcome === "ok").length,
     "atomic in doubt": operations.filter(({ verb, outcome }) => verb && outcome === "unknown").length,
+    "judged overwrites": countJudgedOverwrites(evidence),
     "aborted in doubt": countInDoubt(/^aborted/),
     "closed in doubt": countInDoubt(/^closed: the client/),
     "taken back": count(({ reaction, outcome }) => reaction === "taken back" && outcome === "ok"),
