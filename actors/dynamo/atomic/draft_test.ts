@@ -128,6 +128,14 @@ Deno.test("draft: a plain write that replaces a change also ends its rewrites, b
   assertEquals(put(put(null, "v"), "new").vector.length, 2, "a key without changes gets rewrite markers");
 });
 
+Deno.test("draft: a delete with a context also ends the rewrite of a plain write", () => {
+  for (const value of [put(null, "old"), set(null, "old")]) {
+    assertEquals(merge(put(value, null), rewrite(value, 2)).siblings.map(({ tombstone }) => tombstone), [
+      true,
+    ]);
+  }
+});
+
 Deno.test("draft: a rewrite changes only the ballot, keeps the siblings of a put, and keeps contexts valid", () => {
   const [other, changed] = [put(null, "other"), change(put(null, "v"), "1", { expiresMs: 9 })];
   const before = merge(other, changed);

@@ -36,8 +36,8 @@
  * Overwrites: among concurrent `set`s and `delete`s, the latest hides the others (`winner.ts`). The hidden ones must
  * not reappear when the latest is removed. So a write that replaces the latest one also removes those that it hides. An
  * older overwrite may also still be in flight, for example as a hint. So a delete with a context takes the place of the
- * overwrite that it deletes: its tombstone gets the same overwrite flag and time. It then hides what that overwrite
- * would have hidden, and no later write.
+ * overwrite that it deletes: its tombstone gets the overwrite flag, and a time just before that of the overwrite. It then
+ * hides the earlier overwrites, but no later write, and no atomic change that has inherited the overwrite's time.
  *
  * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
  * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
@@ -52,7 +52,9 @@
  * (`actors/dynamo/atomic/draft.ts`). A plain write that replaces the change at the same time does not cover that dot,
  * so the old value would come back. Therefore a plain write on a key with changes repeats its context in the vector,
  * under separate writer ids. These entries are rewrite markers: a merge drops each rewrite whose original they cover.
- * They are forgotten like retry markers.
+ * They are forgotten like retry markers. An atomic write that finds nothing to do also rewrites the value of a plain
+ * write, so a delete with a context always leaves markers. A `put` does not, because they would double the vector of
+ * every key, and readers see the old value beside the new one as a conflict.
  */
 
 import { assert } from "../../../storage/util/assert.ts";
@@ -105,8 +107,8 @@ export interface Sibling {
    * When the version was created, in milliseconds since the Unix epoch, by the cluster's clock. The time is raised if
    * necessary, so that it is later than every version of the key that the coordinator knew, except that very frequent
    * `set`s may share a time (see `chooseWriteMs`). It helps to decide the winner (`winner.ts`). If a delete with a
-   * context removes an overwrite, its tombstone takes the overwrite's time (see `findDeletedOverwrite`). A rewrite
-   * keeps the time of its original.
+   * context removes an overwrite, its tombstone takes a time just before the overwrite's (see
+   * `findDeletedOverwrite`). A rewrite keeps the time of its original.
    */
   readonly wallMs: number;
   /** When the value expires, if ever: milliseconds since the Unix epoch, by the time that the members agree on. */
@@ -238,7 +240,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   const named = nameAttempt(write, known);
   const wallMs = chooseWriteMs(held, named);
   const { dot } = named;
-  const vector = withRewriteMarkers(withDot(known, dot), write.context, siblings);
+  const vector = withRewriteMarkers(withDot(known, dot), write, siblings);
   assert(!covers(held.vector, dot), "a new version has a dot that the object already knows");
   assert(descends(vector, held.vector), "a write makes the object forget versions");
   const seen: CausalContext = write.own === undefined
@@ -254,7 +256,7 @@ export function createVersion(local: StoredObject | null, write: Write): Version
   const deleted = findDeletedOverwrite(write, replaced, siblings);
   const version = deleted === undefined
     ? buildVersion(named, wallMs, isOverwrite)
-    : buildVersion(named, writeTimeOf(deleted).wallMs, true);
+    : buildVersion(named, lastMsBefore(writeTimeOf(deleted), dot), true);
   const object: StoredObject = {
     vector,
     siblings: gone.length === siblings.length
@@ -284,6 +286,11 @@ function chooseWriteMs({ siblings }: StoredObject, { wallMs, afterMs }: Write): 
   return Math.min(Number.MAX_SAFE_INTEGER, Math.max(0, Math.trunc(wallMs), newestMs + 1));
 }
 
+/** Returns the latest time at which a version with this dot is older than `time`. */
+function lastMsBefore(time: WriteTime, dot: Dot): number {
+  return compareDots(dot, time.dot) < 0 ? time.wallMs : Math.max(0, time.wallMs - 1);
+}
+
 /**
  * Returns `replaced`, the siblings that a write replaces, plus the siblings that an overwrite in `replaced` hides.
  * These would otherwise become visible again.
@@ -296,16 +303,16 @@ export function withLosers(replaced: readonly Sibling[], siblings: readonly Sibl
 }
 
 /**
- * For a delete with a context, returns the overwrite that it deletes; the tombstone inherits that overwrite's time and
- * flag. Returns undefined if the deleted value came from an atomic change: the tombstone then keeps its own time,
+ * For a delete with a context, returns the overwrite that it deletes; the tombstone takes that overwrite's place.
+ * Returns undefined if the deleted value came from an atomic change: the tombstone then keeps its own time,
  * because it must beat further changes of that value.
  */
 export function findDeletedOverwrite(
-  { value, afterMs }: Write,
+  write: Write,
   replaced: readonly Sibling[],
   siblings: readonly Sibling[],
 ): Sibling | undefined {
-  if (value !== null || afterMs !== undefined) return undefined;
+  if (!isDeleteWithContext(write)) return undefined;
   const overwrite = findLastOverwrite(siblings);
   if (overwrite === undefined || replaced.some(isChangedValue)) return undefined;
   return overwrite === chooseWinner(replaced) ? overwrite : undefined;
@@ -328,18 +335,19 @@ function rewriteMarkerOf({ writerId, counter }: Dot): Dot {
 }
 
 /**
- * Adds the rewrite markers (see the module comment) for a plain write with this context, if one of the key's `siblings`
- * is a value written by an atomic change. Adds none if the vector would become too long. The old value may then remain
- * as a sibling, but no data is lost.
+ * Adds the rewrite markers (see the module comment) for a plain write, if one of the key's `siblings` is a value written
+ * by an atomic change, or if the write deletes a value with a context. Adds none if the vector would become too long. The
+ * old value may then remain as a sibling, but no data is lost.
  */
 export function withRewriteMarkers(
   vector: VersionVector,
-  context: VersionVector,
+  write: Write,
   siblings: readonly Sibling[],
 ): VersionVector {
-  if (!siblings.some(isChangedValue) || vector.length + context.length > LIMITS.markedVectorEntries) {
-    return vector;
-  }
+  const { context } = write;
+  const deletesValue = isDeleteWithContext(write) && siblings.some(({ tombstone }) => !tombstone);
+  if (!deletesValue && !siblings.some(isChangedValue)) return vector;
+  if (vector.length + context.length > LIMITS.markedVectorEntries) return vector;
   // Mark the originals of rewrites explicitly, because garbage collection may have removed their writers from the
   // vector, and therefore from the context.
   const originals = siblings.filter((sibling) => isChangedValue(sibling) && covers(context, sibling.dot)).map(
@@ -347,6 +355,10 @@ export function withRewriteMarkers(
   );
   return [...context, ...originals].filter(({ writerId }) => writerId.startsWith(STORE_PREFIX))
     .reduce((marked, dot) => join(marked, [rewriteMarkerOf(dot)]), vector);
+}
+
+function isDeleteWithContext({ value, afterMs }: Write): boolean {
+  return value === null && afterMs === undefined;
 }
 
 function isChangedValue({ ballot, tombstone }: Sibling): boolean {

@@ -95,12 +95,25 @@ Deno.test("winner: a write that replaces only the winning set also removes the s
 });
 
 Deno.test("winner: a set that arrives late stays hidden after the winner has expired or was deleted", () => {
-  const [loser, winner, later] = [set(null, "loser"), set(null, "v", { expiresMs: 5 }), set(null, "later")];
+  const loser = set(null, "loser", { wallMs: 8 });
+  const [winner, later] = [set(null, "v", { wallMs: 10, expiresMs: 5 }), set(null, "later", { wallMs: 11 })];
   const deleted = put(winner, null);
   for (
     const end of [expire(winner), deleted, put(deleted, null), put(expire(winner), null), rewrite(deleted, 2)]
   ) {
     assertEquals([outcome(end, loser), outcome(end, later)], [["-"], ["later", "later"]]);
+  }
+});
+
+Deno.test("winner: a delete with a context hides no change that it has not seen", () => {
+  for (const base of [set(null, "v"), set(null, null), change(null, null, BLIND)]) {
+    for (const replacesAll of [false, true]) {
+      const changed = change(base, "changed", { replacesAll });
+      for (const writerId of ["ff".padEnd(32, "0"), "f".repeat(32)]) {
+        const deleted = put(base, null, { dot: { writerId, counter: 1 } });
+        assertEquals(outcome(deleted, changed), ["changed", "changed"]);
+      }
+    }
   }
 });
 

@@ -120,3 +120,14 @@ Deno.test("a script that deletes the value that it expects does not undo a racin
     overwrite: (key, client) => client.set(key, "new"),
     expected: () => ["new"],
   }));
+
+Deno.test("a refused compareAndSet does not bring back a value that a delete with a context removes", () => {
+  const contexts = new Map<string, Uint8Array>();
+  return assertOverwritePrevails({
+    before: async (key, { client }) => contexts.set(key, (await client.put(key, "old")).context),
+    // This call expects an absent key. If it is refused, the leader writes the old value again to settle the key.
+    change: async (key, { client }) => !(await client.compareAndSet(key, null)).isWritten,
+    overwrite: (key, client) => client.delete(key, { context: contexts.get(key)! }),
+    expected: () => [],
+  });
+});

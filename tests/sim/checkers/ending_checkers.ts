@@ -198,7 +198,7 @@ export function nodesAreSound({ ending: { nodes }, losses, members, n }: Case): 
  *
  * A version vector has one entry for each writer id that wrote the key. A store takes a new writer id when it starts,
  * and also when it detects data loss. A vector may also have one retry marker for each retried write and, if the key
- * gets both plain and atomic writes, one rewrite marker for each writer id.
+ * gets both plain and atomic writes or a delete with a context, one rewrite marker for each writer id.
  *
  * Assumes that the checker is the only remaining client. All members are up, so all hints must have been delivered and
  * their space freed. A little background work may remain, because some of it never stops. This checker cannot see how
@@ -227,7 +227,8 @@ export function nothingPilesUp(
   const writers = new Set(replicas.flatMap(({ key, version }) => {
     const ids = version.map((entry) => counted(entry)[0]);
     const isMixed = ["shared", "counter", "overwritten"].includes(typeOf(key)!);
-    return isMixed ? ids.map((id) => id.replace(REWRITE_MARKER, STORE_PREFIX)) : ids;
+    const isDeleted = keys.get(key)?.writes.some(({ kind, context }) => kind === "del" && context !== null);
+    return isMixed || isDeleted ? ids.map((id) => id.replace(REWRITE_MARKER, STORE_PREFIX)) : ids;
   }));
   const stores = [...writers].filter((actor) => actor.startsWith(STORE_PREFIX)).length;
   const markers = writers.size - stores;
