@@ -30,6 +30,7 @@ import { type Figure, figuresOf, joinsOf } from "./report/figures.ts";
 import { type ClientOperation, History } from "./checkers/history.ts";
 import { countUndecided } from "./checkers/linearizable.ts";
 import { withOneDown } from "./checkers/one_down.ts";
+import { countUndecidedOverwritten } from "./checkers/overwrites.ts";
 import { Resent } from "./checkers/resent.ts";
 import { Past } from "./past.ts";
 import { PARTITIONS, type Plan } from "./plans/plan.ts";
@@ -182,7 +183,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     faultLog: cluster.faultLog,
     violations,
     lateRetries: lateRetries(evidence),
-    undecided: countUndecided(evidence),
+    undecided: countUndecided(evidence) + countUndecidedOverwritten(evidence),
     injected: Object.fromEntries([...world.injected].sort(([a], [b]) => a < b ? -1 : 1)),
     figures: figuresOf(evidence, cluster, endsMs, past),
     waits: waits.counts,

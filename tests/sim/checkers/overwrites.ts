@@ -11,7 +11,7 @@ import { isRead } from "./atomic_effects.ts";
 import type { Evidence, Violation } from "./evidence.ts";
 import { type ClientOperation, describe } from "./history.ts";
 import { RACE_MS, WRITE_TIME_ERROR_MS } from "./key_history.ts";
-import { linearize, MAX_STEPS } from "./linearizable.ts";
+import { type Linearization, linearize, MAX_STEPS } from "./linearizable.ts";
 
 type Facts = Pick<Evidence, "operations" | "n" | "clockErrorMs" | "wrongClocks">;
 
@@ -23,13 +23,8 @@ const PROMPT_MS = RACE_MS - 2 * WRITE_TIME_ERROR_MS;
  * any time, because only the clocks order it among the plain writes.
  */
 export function changesUndoNoOverwrite(facts: Facts): Violation[] {
-  const { clockErrorMs = 0 } = facts;
   return judgedCalls(facts).flatMap((calls) => {
-    // A blind SET may skip its read, and the clocks then order it among the plain writes that it has missed.
-    const timed = calls.map((call) =>
-      call.verb === "SET" ? { ...call, startMs: call.startMs - 2 * clockErrorMs } : call
-    );
-    const result = linearize(timed, 0, MAX_STEPS, { writesEndDoubt: false, expiryIsFinal: false });
+    const result = findOrder(calls, facts);
     if (typeof result === "string") return [];
     const stuck = calls.find(({ id }) => id === result.stuck.id)!;
     const detail = `no order of the calls gets past ${describe(stuck)}`;
@@ -57,6 +52,19 @@ export function racesLeaveNoSiblings(facts: Facts): Violation[] {
 /** Counts the acknowledged `set`s and `delete`s that these checkers judge. */
 export function countJudgedOverwrites(facts: Facts): number {
   return judgedCalls(facts).flat().filter((call) => isPlain(call) && call.outcome === "ok").length;
+}
+
+/** Counts the `overwritten` keys for which the search for an order ran out of steps. */
+export function countUndecidedOverwritten(facts: Facts): number {
+  return judgedCalls(facts).filter((calls) => findOrder(calls, facts) === "undecided").length;
+}
+
+function findOrder(calls: readonly ClientOperation[], { clockErrorMs = 0 }: Facts): Linearization {
+  // A blind SET may skip its read, and the clocks then order it among the plain writes that it has missed.
+  const timed = calls.map((call) =>
+    call.verb === "SET" ? { ...call, startMs: call.startMs - 2 * clockErrorMs } : call
+  );
+  return linearize(timed, 0, MAX_STEPS, { writesEndDoubt: false, expiryIsFinal: false });
 }
 
 /**

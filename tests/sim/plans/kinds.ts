@@ -131,6 +131,6 @@ export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("zones").integer(ZONES_EVERY) === 0) return "zones";
   if (random.fork("small limits").integer(LIMITS_EVERY) === 0) return "limits";
   if (random.fork("tags").integer(LISTS_EVERY) === 0) return "lists";
-  if (random.fork("overwrites").integer(OVERWRITES_EVERY) === 0) return "overwrites";
+  if (random.fork("mixtures").integer(OVERWRITES_EVERY) === 0) return "overwrites";
   return random.chance(0.5) ? "mixed" : random.pick(USUAL);
 }
