@@ -1,9 +1,19 @@
 /**
- * Remembers that a node has lost records of which no other node has a copy. Nothing can repair such a loss, so an empty
- * file in the data directory marks it until the operator restores a backup, or removes the file to accept the loss.
+ * Remembers that a node has lost records of which no other node has an intact copy
+ * (`actors/dynamo/recovery/last_copy.ts`). Nothing can repair such a loss, so a file in the data directory marks it
+ * until the operator restores a backup, or removes the file to accept the loss.
+ *
+ * Only the file's existence counts. It has a line of text because some archives and object stores drop empty files.
  */
 
-import { type Disk, DiskError, type Environment, type Log } from "../../storage/env/environment.ts";
+import { writeAll } from "../../storage/engine/files.ts";
+import { type Disk, DiskError, type Environment } from "../../storage/env/environment.ts";
+import { encodeUtf8 } from "../../storage/util/bytes.ts";
+
+const ADVICE = "restore a backup, or remove the marker file to accept the loss";
+const MARKER_TEXT = encodeUtf8(`This node has lost data that had no other replica: ${ADVICE}.\n`);
+
+type MarkerEnvironment = Pick<Environment, "disk" | "log">;
 
 export function lossPath(path: string): string {
   return `${path}/lost-data`;
@@ -19,19 +29,29 @@ export function hasLoss(disk: Disk, path: string): boolean {
   }
 }
 
-export function logLoss(log: Log, path: string): void {
+/** Marks a loss durably. Call this before the evidence of the loss is discarded. @throws {DiskError} */
+export async function markLoss({ disk, log }: MarkerEnvironment, path: string): Promise<void> {
   const message =
-    "corrupted records have no other replica: writes may be lost, and deleted keys may return; " +
-    "restore a backup, or remove the marker file to accept the loss";
+    `corrupted records have no other replica: writes may be lost, and deleted keys may return; ${ADVICE}`;
   log.error(message, { marker: lossPath(path) });
+  using file = disk.open(lossPath(path), { write: true, create: true });
+  try {
+    if (file.size() === 0) writeAll(file, [MARKER_TEXT], 0);
+    await file.sync();
+  } catch (error) {
+    // An empty marker counts, too, and the next start writes its text.
+    if (!(error instanceof DiskError)) throw error;
+  }
+  await disk.syncDirectory(path);
 }
 
-/** Marks a loss durably. Call this before the evidence of the loss is discarded. @throws {DiskError} */
-export async function markLoss(
-  { disk, log }: Pick<Environment, "disk" | "log">,
-  path: string,
-): Promise<void> {
-  logLoss(log, path);
-  disk.open(lossPath(path), { write: true, create: true }).close();
-  await disk.syncDirectory(path);
+/** Logs a loss that an earlier run has marked, and writes the text of a marker that is empty. */
+export async function recallLoss(environment: MarkerEnvironment, path: string): Promise<void> {
+  if (!hasLoss(environment.disk, path)) return;
+  try {
+    await markLoss(environment, path);
+  } catch (error) {
+    // The marker is there already, so the node may start even if it cannot write to it.
+    if (!(error instanceof DiskError)) throw error;
+  }
 }

@@ -20,7 +20,8 @@ import {
 } from "../dynamo/recovery/replica_states.ts";
 import { EngineError, NOTHING_TO_FLUSH, type SalvageLoss } from "../../storage/engine/engine.ts";
 import { dataPartition, isLocal } from "../../storage/engine/local.ts";
-import { isGone, isOnlyOwner, sourcesOf } from "../dynamo/ring/moves.ts";
+import { hasOnlyCopy, hasOtherOwner, isAlone } from "../dynamo/recovery/last_copy.ts";
+import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
@@ -111,7 +112,7 @@ export class Partitions implements CopyStates {
     }
     void this.incomplete.markLost([...lost, ...this.outdated.list()]);
     // A single-node cluster has no other owner to backfill from, so clear the "may lack writes" state right away.
-    if (ring.members.length === 1 && mayLackWrites(trust.now)) void trust.note({ kind: "backfilled" });
+    if (isAlone(ring, options.node) && mayLackWrites(trust.now)) void trust.note({ kind: "backfilled" });
   }
 
   isIn(state: CopyState, partition: number): boolean {
@@ -395,7 +396,7 @@ export class Partitions implements CopyStates {
   /** Reports a loss if one of these partitions has no other owner. Resolves to false if the report cannot be saved. */
   async reportLastCopies(partitions: readonly number[]): Promise<boolean> {
     const { ring, node } = this.ownership;
-    if (!partitions.some((partition) => isOnlyOwner(ring, partition, node))) return true;
+    if (!hasOnlyCopy(ring, node, partitions)) return true;
     return await this.options.reportLoss().then(() => true, ifExpected(false));
   }
 
@@ -414,7 +415,7 @@ export class Partitions implements CopyStates {
     this.#salvaged = new Set();
     try {
       await this.records.salvage({
-        hasOtherCopies: (partition) => this.#hasOtherOwner(partition),
+        hasOtherCopies: (partition) => hasOtherOwner(this.ownership.ring, this.options.node, partition),
         onLoss: (loss) => this.#beforeSalvage(loss),
       });
     } catch (error) {
@@ -437,16 +438,6 @@ export class Partitions implements CopyStates {
   }
 
   /**
-   * Whether a partition has another owner that is not permanently gone. A node on the other side of a partition move
-   * does not count, because a ring vote may drop its copy.
-   */
-  #hasOtherOwner(partition: number): boolean {
-    const { ring, node } = this.ownership;
-    return partition < ring.partitions &&
-      preferenceList(ring, partition).some(({ id }) => id !== node && !isGone(ring, id));
-  }
-
-  /**
    * Called before the engine discards damaged records. Marks their partitions as incomplete, and as outdated if older
    * records may return. Resolves to false if the marks cannot be saved; the engine then changes nothing.
    */
@@ -460,7 +451,7 @@ export class Partitions implements CopyStates {
     this.#salvaged = new Set(owned);
     if (!await this.reportLastCopies(owned)) return false;
     const outdated = uncovered.filter((partition) =>
-      this.ownership.has(partition) && this.#hasOtherOwner(partition)
+      this.ownership.has(partition) && hasOtherOwner(this.ownership.ring, this.options.node, partition)
     );
     const areSaved = await Promise.all([this.incomplete.markLost(owned), this.outdated.add(outdated)]);
     return !areSaved.includes(false);

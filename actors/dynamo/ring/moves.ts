@@ -52,7 +52,6 @@ import {
   type Member,
   ownersOf,
   type PartitionMove,
-  preferenceList,
   type Ring,
   type RingChange,
   unstaged,
@@ -400,14 +399,4 @@ function has(members: readonly Member[], id: NodeId): boolean {
 
 function isSameSet(a: readonly number[], b: readonly number[]): boolean {
   return a.length === b.length && a.every((index) => b.includes(index));
-}
-
-/**
- * Whether `node` owns a partition, and all its other owners are permanently gone. A node on the other side of a
- * partition move does not count as an owner, because a ring vote may drop its copy.
- */
-export function isOnlyOwner(ring: Ring, partition: number, node: NodeId): boolean {
-  if (partition >= ring.partitions) return false;
-  const owners = preferenceList(ring, partition).map(({ id }) => id);
-  return owners.includes(node) && owners.every((id) => id === node || isGone(ring, id));
 }
