@@ -3,12 +3,17 @@
  *
  * RENAME, MOVE and SMOVE first copy the data, and then remove the source if it has not changed since they read it. So
  * the data always exists under at least one of the keys, and only one of several concurrent callers succeeds.
+ *
+ * These commands, COPY and those such as SUNIONSTORE write a value that they have read a moment earlier. They do so only
+ * if the destination has not changed in the meantime, so that older data never replaces newer data.
  */
 
 import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
 import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
+import { type DataCommand, type DataCommands, keysOf } from "./datatypes/command.ts";
+import { DATA_GROUPS } from "./datatypes/step.ts";
 import { checkPairs } from "./datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { checkAccess } from "../../actors/kv/call_checks.ts";
@@ -26,6 +31,7 @@ import {
   distinct,
   inSteps,
   isOne,
+  readAll,
   readAs,
   remove,
   RequestFailed,
@@ -110,6 +116,25 @@ async function* tries(client: CommandClient, key: Uint8Array): AsyncGenerator<Me
   }
 }
 
+/**
+ * Calls `attempt`, which reads its sources and then writes the key `to` with the given options, until it returns
+ * something other than null. The options make the write fail if `to` has changed since the attempt began. Otherwise
+ * another client could change a source and then write `to`, and our late write would replace that newer value.
+ */
+async function writeIfUnchanged<T>(
+  client: CommandClient,
+  to: Uint8Array,
+  database: number,
+  attempt: (options: StepOptions, hold: MemoryReservation) => Promise<T | null>,
+): Promise<T> {
+  for await (const hold of tries(client, to)) {
+    const watched = await watch(client, to, database).then(({ watched }) => watched);
+    const result = await attempt({ database, watched }, hold);
+    if (result !== null) return result;
+  }
+  throw new RequestFailed(TOO_BUSY);
+}
+
 /** Writes a value to a key. Returns whether it was written, or null if the key has changed since `options.watched`. */
 async function place(
   client: CommandClient,
@@ -126,40 +151,35 @@ async function place(
   return replies && isOne(replies[0]!);
 }
 
-/** Moves a value to a key in `database`. Returns whether it was moved, or null if the source does not exist. */
-async function transfer(
+/** Moves a value to a key in `database`. `taken` means that the destination exists, and may not be replaced. */
+function transfer(
   client: CommandClient,
   from: Uint8Array,
   to: Uint8Array,
   database: number,
   replaces: boolean,
-) {
-  for await (const hold of tries(client, from)) {
-    // Read the destination before the source, and copy only if the destination is still unchanged. Otherwise another
-    // client could complete the same RENAME and then write the destination, and our late copy would overwrite that
-    // write.
-    const target = await watch(client, to, database).then(({ watched }) => watched);
+): Promise<"moved" | "taken" | "no-source"> {
+  return writeIfUnchanged(client, to, database, async (guard, hold) => {
     const { found, watched } = await watch(client, from, client.database, hold);
     if (found === null) {
-      if (await settle(client, from)) continue;
+      if (await settle(client, from)) return null;
       await settle(client, to, database);
-      return null;
+      return "no-source";
     }
-    const isPlaced = await place(client, found, to, replaces, { database, watched: target });
-    if (isPlaced === null) continue;
-    if (!isPlaced) return await settle(client, from) ? false : null;
+    const isPlaced = await place(client, found, to, replaces, guard);
+    if (isPlaced === null) return null;
+    if (!isPlaced) return await settle(client, from) ? "taken" : "no-source";
     const { replies } = await change(client, from, [[bulk("del"), from]], { watched });
     if (replies === null) throw new ReplyError(SOURCE_CHANGED);
-    return true;
-  }
-  throw new RequestFailed(TOO_BUSY);
+    return "moved";
+  });
 }
 
 function renaming(replaces: boolean): RedisCommand["run"] {
   return inSteps(async (client, [from, to]) => {
-    const isMoved = await transfer(client, from!, to!, client.database, replaces);
-    if (isMoved === null) throw new ReplyError(NO_SUCH_KEY);
-    return replaces ? "OK" : Number(isMoved);
+    const outcome = await transfer(client, from!, to!, client.database, replaces);
+    if (outcome === "no-source") throw new ReplyError(NO_SUCH_KEY);
+    return replaces ? "OK" : Number(outcome === "moved");
   });
 }
 
@@ -168,7 +188,7 @@ const move = inSteps(async (client, [key, index]) => {
   if (database === client.database) throw new ReplyError(SAME_OBJECT);
   const refusal = checkAccess(client.user, "write", storedKeyOf(key!, database));
   if (refusal !== null) throw new RequestFailed(refusal);
-  return Number(await transfer(client, key!, key!, database, false));
+  return Number(await transfer(client, key!, key!, database, false) === "moved");
 });
 
 /** Implements COPY. It is used even if both names are equal, because with the DB option they are two different keys. */
@@ -180,9 +200,13 @@ async function copy(client: CommandClient, [from, to, ...options]: Arguments): P
     else throw new ReplyError(SYNTAX_ERROR);
   }
   if (database === client.database && equalBytes(from!, to!)) throw new ReplyError(SAME_OBJECT);
-  const found = await readAs(client, from!, (found) => found);
-  if (found === null) await settle(client, to!, database);
-  return Number(found !== null && await place(client, found, to!, replaces, { database }));
+  const isCopied = await writeIfUnchanged(client, to!, database, async (guard) => {
+    const found = await readAs(client, from!, (found) => found);
+    if (found !== null) return await place(client, found, to!, replaces, guard);
+    await settle(client, to!, database);
+    return false;
+  });
+  return Number(isCopied);
 }
 
 /**
@@ -227,6 +251,30 @@ function popping(name: string): RedisCommand["run"] {
   };
 }
 
+/** Creates the implementation of a command such as SUNIONSTORE, which computes its destination from other keys. */
+function storing(name: string, command: DataCommand): RedisCommand["run"] {
+  return async (client, parameters) => {
+    const words = [bulk(name), ...parameters];
+    const [to, ...named] = keysOf(command, words) as [Uint8Array, ...Uint8Array[]];
+    const sources = distinct([to, ...named]).slice(1);
+    const write = async (options: StepOptions) => {
+      const inputs = await readAll(client, sources);
+      return (await change(client, to, [words], { ...options, inputs })).replies?.[0] ?? null;
+    };
+    // A command that merges its sources into the destination builds on any concurrent write, so it needs no guard. With
+    // one, it could never update a busy key.
+    const isMerge = name === "pfmerge" || named.some((key) => equalBytes(key, to));
+    return await (isMerge ? write({}) : writeIfUnchanged(client, to, client.database, write));
+  };
+}
+
+const STORES: Readonly<Record<string, RedisCommand["run"]>> = Object.fromEntries(
+  Object.values<DataCommands>(DATA_GROUPS)
+    .flatMap((commands) => Object.entries(commands))
+    .filter(([, { isStore }]) => isStore)
+    .map(([name, command]) => [name, storing(name, command)]),
+);
+
 /** The implementations that data commands use when they are given several keys. */
 export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   del: removeAll,
@@ -241,6 +289,7 @@ export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   smove: moveMember,
   lmpop: popping("lmpop"),
   zmpop: popping("zmpop"),
+  ...STORES,
 };
 
 /** The commands that involve two databases, and therefore cannot run as one atomic step on a key. */

@@ -292,6 +292,66 @@ testWithSubstitutes("planted bug: RENAME copies even if the destination has chan
   await assertRejects(lateCopy, Error, "a write is lost");
 });
 
+/** The commands that compute the set `to` from the set `from`. */
+const STORES = ["COPY from to REPLACE", "SUNIONSTORE to from other", "SDIFFSTORE to from other"];
+
+/** The write of a command is held up until another client has changed the source, and has run the same command. */
+async function lateStore(command: string): Promise<void> {
+  const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  let writes = 0;
+  substitute(storeModule, (original) => ({
+    async change(client, key, calls, options) {
+      if (options?.inputs !== undefined && writes++ === 0) {
+        arrived.resolve();
+        await released.promise;
+      }
+      return await original.change(client, key, calls, options);
+    },
+  }), { keepsAssertions: true });
+  await play(async ([slow, fast]) => {
+    await slow!.ask("SADD from a");
+    const late = slow!.ask(command);
+    await arrived.promise;
+    await fast!.ask("SADD from b");
+    const reply = await fast!.ask(command);
+    released.resolve();
+    assertEquals([await late, await fast!.ask("SMEMBERS to")], [reply, ["a", "b"]], "the result is outdated");
+  });
+}
+
+for (const command of STORES) {
+  testWithSubstitutes(`a slow ${command} does not replace a newer result`, () => lateStore(command));
+}
+
+testWithSubstitutes("planted bug: SUNIONSTORE writes even if the destination has changed", async () => {
+  unguarded("sunionstore")();
+  await assertRejects(() => lateStore(STORES[1]!), Error, "the result is outdated");
+});
+
+Deno.test("fifty connections that each add a member and store the union all succeed, and the result is complete", () =>
+  play(async ([reader], _, connect) => {
+    const replies = await Promise.all(Array.from({ length: 50 }, async (_, index) => {
+      const client = await connect(index % 3);
+      await client.ask(`SADD from${index % 2} m${index}`);
+      return await client.ask("SUNIONSTORE to from0 from1");
+    }));
+    assertEquals(replies.filter((reply) => typeof reply !== "number"), []);
+    assertEquals(await reader!.ask("SCARD to"), 50);
+  }));
+
+Deno.test("a command that merges a source into a busy destination succeeds, and loses no concurrent write", () =>
+  play(async ([merger, ...writers]) => {
+    await merger!.ask("SADD from merged");
+    let [count, isMerged] = [0, false];
+    const writing = writers.map(async (writer) => {
+      while (!isMerged) await writer.ask(`SADD to m${count++}`);
+    });
+    const reply = await merger!.ask("SUNIONSTORE to to from");
+    isMerged = true;
+    await Promise.all(writing);
+    assertEquals([typeof reply, await merger!.ask("SCARD to")], ["number", count + 1]);
+  }));
+
 promise(
   "moves in opposite directions never leave the data under neither key",
   async ([a, b]) => {
