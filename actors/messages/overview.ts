@@ -33,7 +33,7 @@ const INCOMPATIBILITY_REASONS = [
 export type Incompatibility = {
   /** Why the command was refused. `not-isolated` is the exception: such a write or transaction was run, not refused. */
   readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";
-  /** The name of the command, or the names in the transaction, as in `DEL+HGETALL`. */
+  /** The name of the command, or the names in a transaction: `DEL+SET` if it ran, `MULTI DECR+INCR` if not. */
   readonly command: string;
   /** How often this has happened since the node started. */
   readonly count: number;

@@ -31,7 +31,8 @@ const CASES: readonly (readonly [commands: string, counted: string | null])[] = 
   ["WATCH a; MULTI; GET b; EXEC", "several-keys EXEC"],
   ["MULTI; SET {t}a 1; SET {t}b 1; EXEC", "several-keys SET"],
   ["MULTI; SET a 1; DEL b; SET c 1; EXEC", "not-isolated DEL+SET"],
-  ["MULTI; RENAME a b; EXEC", "not-isolated RENAME"],
+  ["MULTI; RENAME a b; EXEC", "several-keys MULTI RENAME"],
+  ["MULTI; DECR a; INCR b; EXEC", "several-keys MULTI DECR+INCR"],
   ["MULTI; GET a; SELECT 1; GET a; EXEC", "not-isolated GET+SELECT"],
   ["MSET a 1 b 2", "not-isolated MSET"],
   ["MULTI; MSET a 1 b 2; EXEC", "not-isolated MSET"],
@@ -60,6 +61,7 @@ Deno.test("status, the overview and the metrics name each refusal and transactio
     const status = await admin.admin("status", {});
     const metrics = metricsText(nodeMetrics(status));
     assert(metrics.includes('denamo_redis_refused_commands_total{command="EVAL",reason="several-keys"} 3\n'));
+    assert(metrics.includes('_refused_commands_total{command="MULTI DECR+INCR",reason="several-keys"} 1\n'));
     assert(metrics.includes('denamo_redis_multi_key_transactions_total{commands="DEL+SET"} 1\n'));
     await (await connect(1)).ask("XADD s");
     await cluster.sleep(5_000);

@@ -4,8 +4,8 @@
  * All commands on the same key run as one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic.
  * Most commands without keys, such as PUBLISH, run after the steps, and only if the steps have run.
  *
- * With several keys, other clients may see the state between two steps. If a step fails as a whole, no further step
- * begins.
+ * With several keys, other clients may see the state between two steps. So EXEC refuses such a transaction, unless it is
+ * a batch (`batch.ts`) or `resp.splitTransactions` is set. If a step fails as a whole, no further step begins.
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";
@@ -13,6 +13,7 @@ import { NULL_ARRAY, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { decodeLatin1, equalBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { Slab } from "../../storage/util/slab.ts";
+import { isBatch, type KeyUse, keyUseOf } from "./batch.ts";
 import { SMALL_ARGUMENT_BYTES } from "./command_reader.ts";
 import { checkCall } from "./data_commands.ts";
 import { MAX_KEYS } from "./gather.ts";
@@ -36,7 +37,13 @@ const MAX_NAMES = 6;
 
 const SAME_TAG =
   "ERR a transaction that writes several keys of one {tag} is not supported: transactions are atomic for only one " +
-  "key. If you only need the writes in order, use a pipeline without MULTI";
+  "key. If you only need the writes in order, use a pipeline without MULTI (in redis-py: transaction=False)";
+
+/** This is the reply to EXEC, because some clients do not show the error of a command that was queued. */
+const NOT_A_BATCH =
+  "EXECABORT Transaction discarded because it uses several keys, and transactions are atomic for only one key. " +
+  "If you do not need atomicity, use a pipeline without MULTI (in redis-py: transaction=False), or set " +
+  "resp.splitTransactions on every node to run such transactions key by key";
 
 export class Transaction {
   readonly #client: ControlClient;
@@ -45,6 +52,7 @@ export class Transaction {
   readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
   /** Maps each hash tag to the one key with that tag that the transaction writes. */
   readonly #written = new Map<string, Uint8Array>();
+  readonly #keyUses = new Set<KeyUse>();
   /** The size of the queued commands. */
   sizeBytes = 0;
   wordCount = 0;
@@ -114,6 +122,8 @@ export class Transaction {
     this.sizeBytes += sizeBytes;
     this.wordCount += call.words.length;
     this.#calls.push(call);
+    const use = keyUseOf(call);
+    if (use !== null) this.#keyUses.add(use);
     return "QUEUED";
   }
 
@@ -142,9 +152,7 @@ export class Transaction {
     const [client, calls, watched] = [this.#client, this.#calls, this.#watched];
     const parts = await planTransaction(client, calls);
     if (watched === null) {
-      if (usesSeveralKeys(calls, parts)) {
-        client.server.options.metrics.incompatibilities.add("not-isolated", namesOf(calls));
-      }
+      if (usesSeveralKeys(parts)) this.#checkSeveralKeys();
       return await new Execution(client, parts).run();
     }
     const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
@@ -163,20 +171,22 @@ export class Transaction {
     }
     return await new Execution(client, [{ calls, rounds: [[step]] }], version).run();
   }
+
+  /** Counts a transaction over several keys for `status`. @throws {ReplyError} if it may not run without isolation */
+  #checkSeveralKeys(): void {
+    const { metrics: { incompatibilities }, splitsTransactions } = this.#client.server.options;
+    const names = namesOf(this.#calls);
+    if (!splitsTransactions && !isBatch(this.#keyUses)) {
+      incompatibilities.add("several-keys", `MULTI ${names}`);
+      throw new ReplyError(NOT_A_BATCH);
+    }
+    incompatibilities.add("not-isolated", names);
+  }
 }
 
-function usesSeveralKeys(calls: readonly CommandCall[], parts: readonly TransactionPart[]): boolean {
-  // Check both the plan and the key names: two steps may use the same name in different databases, and a command such
-  // as RENAME belongs to no step.
-  if (parts.some(({ rounds }) => rounds.length > 1)) return true;
-  let first: Uint8Array | undefined;
-  for (const { keys } of calls) {
-    for (const key of keys) {
-      first ??= key;
-      if (!equalBytes(key, first)) return true;
-    }
-  }
-  return false;
+/** A plan has several parts if a command needs several keys at once, as RENAME and DBSIZE do. */
+function usesSeveralKeys(parts: readonly TransactionPart[]): boolean {
+  return parts.length > 1 || parts[0]!.rounds.flat().length > 1;
 }
 
 /** Builds a transaction's label for the metrics from its first few distinct command names, sorted alphabetically. */

@@ -61,7 +61,7 @@ export const TRANSACTIONS: Commands<ControlClient> = {
     return "OK";
   }),
   exec: immediate(
-    "Runs the commands of a transaction. On one key, they are one atomic step.",
+    "Runs a transaction: atomically on one key, or as a batch on several keys.",
     (client) => endTransaction(client, "EXEC").execute(),
   ),
   discard: immediate("Discards the commands of a transaction, and ends WATCH.", (client) => {

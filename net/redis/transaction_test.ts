@@ -16,6 +16,9 @@ async function say(client: RedisClient, commands: string): Promise<Answer[]> {
   return (await client.pipeline(commands.split("|"))).filter((reply) => reply !== "QUEUED");
 }
 
+/** Accepts transactions over several keys that are not batches. `batch_test.ts` tests the default. */
+const SPLIT = { splitTransactions: true };
+
 const last = async (client: RedisClient, commands: string) => (await say(client, commands)).at(-1);
 
 /** Records the keys of all atomic changes. A change of a key in `failures` fails without reaching a leader. */
@@ -59,7 +62,7 @@ Deno.test("a transaction on one key is one step, also with commands without keys
     ]);
     assertEquals(tap.keys, ["k", "b", "a"]);
     assertEquals(tap.maxRunning, 1);
-  });
+  }, SPLIT);
 });
 
 Deno.test("SELECT in a transaction changes which key the later commands mean", async () => {
@@ -76,7 +79,7 @@ Deno.test("SELECT in a transaction changes which key the later commands mean", a
     );
     assertEquals(await last(client, "WATCH k|SELECT 1|MULTI|SELECT 0|INCR k|EXEC"), ["OK", 1]);
     assertMatch(String(await last(client, "WATCH k|SELECT 1|WATCH k")), /^-ERR WATCH is not supported/);
-  });
+  }, SPLIT);
 });
 
 Deno.test("a command that cannot be atomic makes EXEC run nothing", async () => {
@@ -112,7 +115,7 @@ Deno.test("after a step that failed, no later step runs, and CLUSTERDOWN means t
     ]);
     assertEquals(await say(client, "EXISTS later|PUBLISH c late"), [0, 1]);
     assertEquals(await listener.read(), ["message", "c", "late"]);
-  });
+  }, SPLIT);
 });
 
 Deno.test("EXEC runs only if the watched key has not changed since the first WATCH", async () => {
@@ -262,7 +265,7 @@ Deno.test("a transaction that reads and deletes a key around another key's comma
     while (sent < 100) await drain();
     await counting.then(drain);
     assertEquals(drained, 100);
-  }));
+  }, SPLIT));
 
 const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`);
 /** The commands of `set_many` in Django. */
@@ -303,7 +306,7 @@ Deno.test("steps run in the order of their last commands, and a command between 
       assertEquals(tap.keys.splice(0).join(""), steps);
     }
     assertEquals(tap.maxRunning, 1);
-  });
+  }, SPLIT);
 });
 
 Deno.test("a transaction that writes several keys of one tag is refused, and changes nothing", () =>
@@ -316,7 +319,7 @@ Deno.test("a transaction that writes several keys of one tag is refused, and cha
     }
     const allowed = "MULTI|INCR {t}a|GET {t}b|COPY {t}b {t}a|INCR {u}a|INCR {}a|INCR {}b|EXEC";
     assertEquals(await last(client, allowed), [1, null, 0, 1, 1, 1]);
-  }));
+  }, SPLIT));
 
 for (const ordered of [false, true]) {
   const [how, tag] = ordered ? ["with resp.ordered", ""] : ["within a tag", "{t}"];

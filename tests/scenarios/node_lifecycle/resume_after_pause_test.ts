@@ -20,7 +20,7 @@ interface WakingStage extends Stage {
 }
 
 function play(test: (stage: WakingStage) => Promise<void>): Promise<void> {
-  return onStage({ nodes: 3, node: { resp: { port: PORT } } }, async (stage) => {
+  return onStage({ nodes: 3, node: { resp: { port: PORT, splitTransactions: true } } }, async (stage) => {
     const { cluster, world, sleep } = stage;
     const { network } = world.environment("redis");
     const connect = (index: number) =>

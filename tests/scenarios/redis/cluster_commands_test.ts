@@ -188,7 +188,7 @@ Deno.test("the first key of a transaction decides whether all of it runs here, o
     const refused = await client.pipeline(["MULTI", "PING", `INCR ${other}`, `INCR ${own}`, "EXEC"]);
     assertMatch(`${refused.pop()}`, /^-EXECABORT/);
     assertEquals(refused, ["OK", "QUEUED", away, away]);
-    assertEquals((await client.pipeline(["MULTI", `INCR ${own}`, `INCR ${other}`, "EXEC"])).at(-1), [1, 1]);
+    assertEquals((await client.pipeline(["MULTI", `DEL ${own}`, `DEL ${other}`, "EXEC"])).at(-1), [1, 1]);
   }));
 
 Deno.test("a node serves the slots of a returning master until the map is stable, and after WATCH until EXEC", () =>

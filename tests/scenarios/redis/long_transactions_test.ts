@@ -1,7 +1,8 @@
 /**
- * Tests long `MULTI`/`EXEC` transactions that clients use as batches, and that a node runs as a series of atomic steps.
+ * Tests long `MULTI`/`EXEC` transactions that clients use to save round trips, and that a node runs as a series of atomic steps.
  * The steps must keep the required order, and the streamed replies must stay within the memory budget. After a fault in
- * the middle of a transaction, its reply must tell the client which commands have run.
+ * the middle of a transaction, its reply must tell the client which commands have run. The nodes have
+ * `resp.splitTransactions`, so that the tests can use INCR, which reveals a command that has run twice.
  */
 
 import { Kv } from "../../../actors/kv/kv.ts";
@@ -105,7 +106,7 @@ function scenario(
     const countWarnings = () => messages.filter((text) => text.includes("timeout may be too short")).length;
     await onStage({
       nodes,
-      node: { resp: { ...resp, port: PORT }, logLevel: "warn" },
+      node: { resp: { ...resp, port: PORT, splitTransactions: true }, logLevel: "warn" },
       internals: { tuning: { requestsBytes } },
       onLog: ({ message }) => messages.push(message),
     }, async (stage) => {

@@ -37,6 +37,8 @@ export interface BulkLoad {
 export interface Driver {
   readonly name: string;
   readonly isMissing?: boolean;
+  /** The settings that the nodes need for this use. */
+  readonly flags?: readonly string[];
   run(load: BulkLoad): Promise<void>;
 }
 
@@ -119,7 +121,9 @@ export function redisPy(
  * timeout is generous. On a quiet machine, set the variable `DEFAULT_TIMEOUTS` to keep that of the library.
  */
 export function batch(mode: "set" | "hset+index" | "incr" | "set+del" | "django-redis"): Driver {
+  const needsSplitting = mode === "hset+index" || mode === "incr";
   return {
+    flags: needsSplitting ? ["--resp-split-transactions", "true"] : [],
     name: `one transaction of ${mode}`,
     isMissing: mode === "django-redis" ? !runs("python3", ["-c", "import django_redis"]) : !HAS_REDIS_PY,
     async run({ fleet, directory, count, sizeBytes }) {

@@ -165,11 +165,17 @@ for (const [index, [nodes, memory, engine, count, sizeBytes, drivers, security]]
       using scratch = new Scratch();
       const httpPorts = freePorts(nodes);
       const memoryFlags = memory === "default" ? [] : ["--memory", `${memory}`];
+      const flags = [
+        "--storage-engine",
+        engine,
+        ...memoryFlags,
+        ...drivers.flatMap(({ flags = [] }) => flags),
+      ];
       await using fleet = await Fleet.start({
         nodes,
         isSecured,
         hasRedis: true,
-        flags: (place) => ["--http-port", `${httpPorts[place]}`, "--storage-engine", engine, ...memoryFlags],
+        flags: (place) => ["--http-port", `${httpPorts[place]}`, ...flags],
       });
       await fleet.whole(({ moves }) => moves === null);
       await using client = await Client.connect(fleet.addresses(), isSecured ? fleet.security.login : {});
