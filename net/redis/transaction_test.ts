@@ -185,14 +185,14 @@ Deno.test("if WATCH was refused or has failed, or cannot guard the commands, EXE
   });
 });
 
-Deno.test("transactions of one connection on different keys run side by side", async () => {
+Deno.test("with resp.ordered off, transactions of one connection on different keys run side by side", async () => {
   using tap = tapChanges();
   await simulated(7, async (connect) => {
     const commands = Array.from({ length: 12 }, (_, i) => `MULTI|INCR k${i % 6}|EXPIRE k${i % 6} 9|EXEC`);
     const replies = await say(await connect(0), commands.join("|"));
     assertEquals(replies, commands.flatMap((_, i) => ["OK", [i < 6 ? 1 : 2, 1]]));
     assertEquals(tap.maxRunning, 6);
-  });
+  }, { ordered: false });
 });
 
 Deno.test("the commands of a pipeline for one key share steps, and keep their database and protocol", async () => {

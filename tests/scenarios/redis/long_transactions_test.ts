@@ -255,7 +255,7 @@ scenario("slow transactions that run side by side do not mix their replies", asy
   const replies = await client.pipeline(["a", "b", "c", "a"].flatMap(transaction));
   assertEquals(replies.filter(Array.isArray), times(4, (by) => times(5, () => by)));
   assertEquals(tap.maxRunning, 3);
-});
+}, { ordered: false });
 
 scenario("an ordinary batch does not wait for the memory of two huge ones", async (stage) => {
   stage.tap.delayMsOf = (key) => key.startsWith("huge") ? 500 : 0;
