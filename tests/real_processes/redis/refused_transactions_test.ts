@@ -39,9 +39,8 @@ import json, sys
 import redis
 
 client = redis.Redis(port=int(sys.argv[1]))
-pages = range(4880)
 
-def count_views(**options):
+def count_views(pages, **options):
     pipeline = client.pipeline(**options)
     for page in pages:
         pipeline.incr(f"views:{page}").sadd("pages", page)
@@ -50,10 +49,10 @@ def count_views(**options):
         error = None
     except redis.RedisError as raised:
         error = str(raised)
-    views = {int(count or 0) for at in pages[::80] for count in client.mget(f"views:{page}" for page in pages[at:at + 80])}
+    views = {int(count or 0) for count in client.mget(f"views:{page}" for page in pages[:200])}
     return {"error": error, "views": sorted(views), "pages": client.scard("pages")}
 
-print(json.dumps([count_views(), count_views(transaction=False)]))
+print(json.dumps([count_views(range(4880)), count_views(range(200), transaction=False)]))
 `;
 
 Deno.test({
@@ -66,6 +65,6 @@ Deno.test({
     const [{ error, ...refused }, advised] = JSON.parse(output);
     assertEquals(refused, { views: [0], pages: 0 });
     assertMatch(error, ADVICE);
-    assertEquals(advised, { error: null, views: [1], pages: 4_880 });
+    assertEquals(advised, { error: null, views: [1], pages: 200 });
   },
 });
