@@ -4,8 +4,8 @@
  * RENAME, MOVE and SMOVE first copy the data, and then remove the source if it has not changed since they read it. So
  * the data always exists under at least one of the keys, and only one of several concurrent callers succeeds.
  *
- * These commands, COPY and those such as SUNIONSTORE write a value that they have read a moment earlier. They do so only
- * if the destination has not changed in the meantime, so that older data never replaces newer data.
+ * These commands, COPY and those such as SUNIONSTORE write a value that they have read a moment earlier. They do so
+ * only if the destination has not changed in the meantime, so that older data never replaces newer data.
  */
 
 import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";

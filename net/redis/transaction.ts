@@ -4,8 +4,8 @@
  * All commands on the same key run as one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic.
  * Most commands without keys, such as PUBLISH, run after the steps, and only if the steps have run.
  *
- * With several keys, other clients may see the state between two steps. So EXEC refuses such a transaction, unless it is
- * a batch (`batch.ts`) or `resp.splitTransactions` is set. If a step fails as a whole, no further step begins.
+ * With several keys, other clients may see the state between two steps. So EXEC refuses such a transaction, unless it
+ * is a batch (`batch.ts`) or `resp.splitTransactions` is set. If a step fails as a whole, no further step begins.
  */
 
 import { type Arguments, word } from "./datatypes/arguments.ts";

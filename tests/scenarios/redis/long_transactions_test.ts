@@ -1,7 +1,7 @@
 /**
- * Tests long `MULTI`/`EXEC` transactions that clients use to save round trips, and that a node runs as a series of atomic steps.
- * The steps must keep the required order, and the streamed replies must stay within the memory budget. After a fault in
- * the middle of a transaction, its reply must tell the client which commands have run. The nodes have
+ * Tests long `MULTI`/`EXEC` transactions that clients use to save round trips, and that a node runs as a series of
+ * atomic steps. The steps must keep the required order, and the streamed replies must stay within the memory budget.
+ * After a fault in the middle of a transaction, its reply must tell the client which commands have run. The nodes have
  * `resp.splitTransactions`, so that the tests can use INCR, which reveals a command that has run twice.
  */
 
