@@ -9,7 +9,12 @@
  *
  * The idea: let the next commands wait here, where they can be compared with their neighbours. Consecutive commands on
  * one key take one turn together, and become one atomic step (`shared_step.ts`). A turn begins when all earlier ones
- * have ended, unless it belongs to a bulk load (`bulk_load.ts`).
+ * have ended, unless it belongs to a bulk load (`bulk_load.ts`). Two shortcuts save time, and no client can observe
+ * them:
+ *
+ * - Consecutive reads run together, and are checked for changes (`overlapped_reads.ts`).
+ * - In a cluster of one node, a write's turn ends when it is in the log, so that the next writes share its sync
+ *   (`KvChange.onApplied`). Its reply still waits for the sync.
  */
 
 import { equalBytes } from "../../storage/util/bytes.ts";
@@ -25,9 +30,16 @@ export interface Starter {
   start(call: CommandCall): RedisReply | Promise<RedisReply>;
   /** Starts commands on one key as a shared step, which answers them in order. */
   share(key: Uint8Array, calls: readonly SharedCall[]): void;
+  /** Starts commands that each read one key, and answers them as if they had run in order. */
+  overlap(reads: readonly SharedCall[]): void;
+  /** Whether reads need messages between nodes. If not, reading each key twice would only take longer. */
+  readonly hasPeers: boolean;
   /** Whether the command would join a step that has been started, but still waits for its key. */
   canJoin(call: CommandCall): boolean;
 }
+
+/** Fewer consecutive reads than this run one by one, because overlapping them takes two round trips. */
+const MIN_OVERLAPPED_READS = 3;
 
 /** Consecutive commands of one name. */
 interface Run {
@@ -36,8 +48,9 @@ interface Run {
 }
 
 interface QueuedCall extends SharedCall {
-  readonly reply: Promise<RedisReply>;
   answer(reply: RedisReply | Promise<RedisReply>): void;
+  /** Resolves when later commands can no longer overtake this one. */
+  readonly ended: Promise<void>;
   readonly run: Run;
   /** The length of the run up to and including this command. */
   readonly position: number;
@@ -50,7 +63,7 @@ export class Sequence {
   readonly #waiting: Turn[] = [];
   /** The run of the command that was added last. */
   #lastRun: Run | null = null;
-  /** The run to which all running commands belong; null if they have different names. */
+  /** The run to which all running commands belong; null if no other command may overlap with them. */
   #runningRun: Run | null = null;
   #runningTurns = 0;
   #runningKeys = 0;
@@ -73,7 +86,9 @@ export class Sequence {
     const run = this.#lastRun;
     run.length++;
     const { promise: reply, resolve: answer } = Promise.withResolvers<RedisReply>();
-    const queued: QueuedCall = { call, reply, answer, run, position: run.length };
+    const { promise: ended, resolve: end } = Promise.withResolvers<void>();
+    reply.then(() => end(), () => end());
+    const queued: QueuedCall = { call, answer, ended, onApplied: end, run, position: run.length };
     const turn = this.#findTurnToJoin(call);
     if (turn === null) this.#waiting.push([queued]);
     else turn.push(queued);
@@ -97,14 +112,23 @@ export class Sequence {
     while (this.#waiting.length > 0) {
       const turn = this.#waiting[0]!;
       if (this.#runningTurns > 0 && !this.#mayOverlap(turn)) return;
-      this.#waiting.shift();
-      this.#begin(turn);
+      const readCount = isInBulk(turn) ? 0 : this.#countReads();
+      if (readCount >= MIN_OVERLAPPED_READS) this.#beginReads(this.#waiting.splice(0, readCount).flat());
+      else this.#begin(this.#waiting.shift()!);
     }
   }
 
+  /** Returns how many of the next turns are single reads that may run together. */
+  #countReads(): number {
+    if (!this.starter.hasPeers) return 0;
+    const maxCount = Math.min(this.#waiting.length, MAX_KEYS);
+    let count = 0;
+    while (count < maxCount && isSingleRead(this.#waiting[count]!)) count++;
+    return count;
+  }
+
   #mayOverlap(turn: Turn): boolean {
-    const { run, position } = turn.at(-1)!;
-    if (run !== this.#runningRun || !isBulk(run.length - position)) return false;
+    if (turn[0]!.run !== this.#runningRun || !isInBulk(turn)) return false;
     return this.#runningKeys + this.#keyCountOf(turn) <= MAX_KEYS;
   }
 
@@ -115,21 +139,40 @@ export class Sequence {
   }
 
   #begin(turn: Turn): void {
-    const first = turn[0]!;
+    const { call, answer, run } = turn[0]!;
     const last = turn.at(-1)!;
-    const keyCount = this.#keyCountOf(turn);
-    this.#runningRun = first.run === last.run ? first.run : null;
+    this.#track(last.ended, run === last.run ? run : null, this.#keyCountOf(turn));
+    if (turn.length === 1 && sharedKeyOf(call) === null) answer(this.starter.start(call));
+    else this.starter.share(call.keys[0]!, turn);
+  }
+
+  #beginReads(reads: readonly QueuedCall[]): void {
+    this.#track(reads.at(-1)!.ended, null, reads.length);
+    this.starter.overlap(reads);
+  }
+
+  /** Counts a turn as running until it has ended. */
+  #track(ended: Promise<void>, run: Run | null, keyCount: number): void {
+    this.#runningRun = run;
     this.#runningTurns++;
     this.#runningKeys += keyCount;
-    const end = (): void => {
+    void ended.then(() => {
       this.#runningTurns--;
       this.#runningKeys -= keyCount;
       this.#advance();
-    };
-    last.reply.then(end, end);
-    if (turn.length === 1) first.answer(this.starter.start(first.call));
-    else this.starter.share(first.call.keys[0]!, turn);
+    });
   }
+}
+
+/** Whether all commands of a turn belong to one run, and are far enough from its end. */
+function isInBulk(turn: Turn): boolean {
+  const { run, position } = turn.at(-1)!;
+  return run === turn[0]!.run && isBulk(run.length - position);
+}
+
+function isSingleRead(turn: Turn): boolean {
+  const { call } = turn[0]!;
+  return turn.length === 1 && !call.command.isWrite && dataKeyOf(call) !== null;
 }
 
 /** Returns the key of a command that is a pure function of one key; otherwise null. */

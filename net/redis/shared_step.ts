@@ -35,6 +35,8 @@ export interface SharedCall {
   readonly call: CommandCall;
   /** Delivers the command's reply. Calls after the first are ignored. */
   answer(reply: RedisReply): void;
+  /** May be called before the reply, once later commands cannot overtake this one. See `KvChange.onApplied`. */
+  readonly onApplied?: () => void;
 }
 
 /** A client whose commands are paused while it has too many unread replies. */
@@ -80,7 +82,13 @@ export async function runTogether(client: ReadingClient, calls: readonly SharedC
 function runPart(client: ReadingClient, part: readonly SharedCall[]): ReturnType<typeof runOnKey> | null {
   if (client.isClosed && !part.some(({ call }) => call.command.isWrite)) return null;
   const commands = part.map(({ call }) => call.words);
-  return runOnKey(client, part[0]!.call.keys[0]!, commands, { mayEndEarly: part.length > 1 });
+  const onApplied = (count: number): void => {
+    for (const shared of part.slice(0, count)) shared.onApplied?.();
+  };
+  return runOnKey(client, part[0]!.call.keys[0]!, commands, {
+    mayEndEarly: part.length > 1,
+    onApplied: part[0]!.onApplied && onApplied,
+  });
 }
 
 function isOverloaded({ code, definite }: Failure): boolean {

@@ -14,7 +14,7 @@ import { KeySpace, StepAborted, type StepSetting } from "./datatypes/key_space.t
 import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { findDataCommand, runStep } from "./datatypes/step.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
-import type { KvClient, KvOutcome } from "../../actors/kv/kv_request.ts";
+import type { KvChange, KvClient, KvOutcome } from "../../actors/kv/kv_request.ts";
 import type { User } from "../../actors/admin_rules/users.ts";
 import { commandNames } from "../../actors/kv/slow_log.ts";
 import { runScript } from "./lua/engine.ts";
@@ -161,14 +161,16 @@ export function readAs<T>(
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     client.refuseIfStale();
+    const { onRead } = client;
     const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
     client.server.kv.submit(client.user, request, {
       from: client,
       calls,
-      contextFor: "nobody",
+      contextFor: onRead === null ? "nobody" : "port",
       memory: keepsValue ? () => client.reservationOf(key) : undefined,
       answer(outcome) {
         if (!outcome.ok) return reject(new RequestFailed(outcome));
+        onRead?.(key, outcome.context.slice());
         const found = winningValue(outcome);
         if (found === null) client.server.misses++;
         else client.server.hits++;
@@ -298,6 +300,8 @@ export interface StepOptions extends LocalStepOptions {
   readonly watched?: WatchedVersion;
   /** Whether the step counts as a write. Default: true if one of its commands may write. */
   readonly isWrite?: boolean;
+  /** See `KvChange.onApplied`. Gets the number of commands that have run. */
+  readonly onApplied?: ((count: number) => void) | undefined;
 }
 
 /**
@@ -310,7 +314,7 @@ export function change(
   client: CommandClient,
   key: Uint8Array,
   calls: readonly Arguments[],
-  { inputs, watched, isWrite, mayEndEarly, database = client.database }: StepOptions = {},
+  { inputs, watched, isWrite, mayEndEarly, onApplied, database = client.database }: StepOptions = {},
 ): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
   const { user, protocol, server: { kv, environment: { random } } } = client;
   return new Promise((resolve, reject) => {
@@ -337,7 +341,13 @@ export function change(
     if (user) step = { ...step, user: user.name };
     if (mayEndEarly) step = { ...step, mayEndEarly };
     if (watched) step = { ...step, watched };
-    kv.submit(user, { kind: "change", key: storedKey, change: step }, {
+    const request: KvChange = {
+      kind: "change",
+      key: storedKey,
+      change: step,
+      onApplied: onApplied && ((answer) => onApplied(Entries.decode(answer)!.length)),
+    };
+    kv.submit(user, request, {
       from: client,
       contextFor: "nobody",
       memory: () => client.reservationOf(key),
