@@ -22,6 +22,7 @@ import { isBulk } from "./bulk_load.ts";
 import { sharedKeyOf, stepKeyOf } from "./data_commands.ts";
 import type { RedisReply } from "./datatypes/reply.ts";
 import { MAX_KEYS } from "./gather.ts";
+import { MAX_WEIGHT, weightOf } from "./pipeline.ts";
 import type { CommandCall } from "./resp_command.ts";
 import type { SharedCall } from "./shared_step.ts";
 
@@ -51,6 +52,9 @@ interface QueuedCall extends SharedCall {
   answer(reply: RedisReply | Promise<RedisReply>): void;
   /** Resolves when later commands can no longer overtake this one. */
   readonly ended: Promise<void>;
+  /** Resolves when the command has its reply. */
+  readonly answered: Promise<void>;
+  readonly weight: number;
   readonly run: Run;
   /** The length of the run up to and including this command. */
   readonly position: number;
@@ -66,7 +70,8 @@ export class Sequence {
   /** The run to which all running commands belong; null if no other command may overlap with them. */
   #runningRun: Run | null = null;
   #runningTurns = 0;
-  #runningKeys = 0;
+  /** The weight of the turns that have begun, and have no reply yet. */
+  #weight = 0;
 
   constructor(readonly starter: Starter) {}
 
@@ -81,14 +86,24 @@ export class Sequence {
    *
    * @param command the command that the client has named, which differs from that of `call` for an EVALSHA
    */
-  add(call: CommandCall, command: CommandCall["command"]): Promise<RedisReply> {
+  add(call: CommandCall, command: CommandCall["command"], sizeBytes: number): Promise<RedisReply> {
     if (this.#lastRun?.command !== command) this.#lastRun = { command, length: 0 };
     const run = this.#lastRun;
     run.length++;
     const { promise: reply, resolve: answer } = Promise.withResolvers<RedisReply>();
     const { promise: ended, resolve: end } = Promise.withResolvers<void>();
-    reply.then(() => end(), () => end());
-    const queued: QueuedCall = { call, answer, ended, onApplied: end, run, position: run.length };
+    const answered = reply.then(() => end(), () => end());
+    const weight = weightOf(call.keys.length, sizeBytes);
+    const queued: QueuedCall = {
+      call,
+      answer,
+      ended,
+      answered,
+      weight,
+      onApplied: end,
+      run,
+      position: run.length,
+    };
     const turn = this.#findTurnToJoin(call);
     if (turn === null) this.#waiting.push([queued]);
     else turn.push(queued);
@@ -111,7 +126,7 @@ export class Sequence {
   #advance(): void {
     while (this.#waiting.length > 0) {
       const turn = this.#waiting[0]!;
-      if (this.#runningTurns > 0 && !this.#mayOverlap(turn)) return;
+      if (!this.#mayBegin(turn)) return;
       const readCount = isInBulk(turn) ? 0 : this.#countReads();
       if (readCount >= MIN_OVERLAPPED_READS) this.#beginReads(this.#waiting.splice(0, readCount).flat());
       else this.#begin(this.#waiting.shift()!);
@@ -127,38 +142,42 @@ export class Sequence {
     return count;
   }
 
-  #mayOverlap(turn: Turn): boolean {
-    if (turn[0]!.run !== this.#runningRun || !isInBulk(turn)) return false;
-    return this.#runningKeys + this.#keyCountOf(turn) <= MAX_KEYS;
+  #mayBegin(turn: Turn): boolean {
+    const mayOverlap = turn[0]!.run === this.#runningRun && isInBulk(turn);
+    if (this.#runningTurns > 0 && !mayOverlap) return false;
+    return this.#weight + this.#weightOf(turn) <= MAX_WEIGHT;
   }
 
-  /** The number of values that a turn loads. */
-  #keyCountOf(turn: Turn): number {
-    const { call } = turn[0]!;
-    return this.starter.canJoin(call) ? 0 : call.keys.length;
+  /** A turn that joins a waiting step loads no further value. */
+  #weightOf(turn: Turn): number {
+    const { call, weight } = turn[0]!;
+    return this.starter.canJoin(call) ? 0 : weight;
   }
 
   #begin(turn: Turn): void {
     const { call, answer, run } = turn[0]!;
     const last = turn.at(-1)!;
-    this.#track(last.ended, run === last.run ? run : null, this.#keyCountOf(turn));
+    this.#track(last, run === last.run ? run : null, this.#weightOf(turn));
     if (turn.length === 1 && sharedKeyOf(call) === null) answer(this.starter.start(call));
     else this.starter.share(call.keys[0]!, turn);
   }
 
   #beginReads(reads: readonly QueuedCall[]): void {
-    this.#track(reads.at(-1)!.ended, null, reads.length);
+    this.#track(reads.at(-1)!, null, MAX_WEIGHT);
     this.starter.overlap(reads);
   }
 
-  /** Counts a turn as running until it has ended. */
-  #track(ended: Promise<void>, run: Run | null, keyCount: number): void {
+  /** Counts a turn as running until its last command has ended, and its weight until that command has its reply. */
+  #track(last: QueuedCall, run: Run | null, weight: number): void {
     this.#runningRun = run;
     this.#runningTurns++;
-    this.#runningKeys += keyCount;
-    void ended.then(() => {
+    this.#weight += weight;
+    void last.ended.then(() => {
       this.#runningTurns--;
-      this.#runningKeys -= keyCount;
+      this.#advance();
+    });
+    void last.answered.then(() => {
+      this.#weight -= weight;
       this.#advance();
     });
   }

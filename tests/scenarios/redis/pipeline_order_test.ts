@@ -224,9 +224,9 @@ Deno.test("a shared step never overtakes a command on another key", async () => 
 
 Deno.test("planted bug: a command joins any step that waits for its key", async () => {
   substituteMethod(Sequence.prototype, "add", (add) =>
-    function (this: Sequence, call, command) {
+    function (this: Sequence, call, ...rest) {
       const isFirst = decodeUtf8(call.keys[0]!) === "first";
-      return isFirst ? Promise.resolve(this.starter.start(call)) : add.call(this, call, command);
+      return isFirst ? Promise.resolve(this.starter.start(call)) : add.call(this, call, ...rest);
     });
   assert(await play(watchCounters) > 0);
 });
@@ -318,7 +318,7 @@ Deno.test("in a cluster of one node, the writes of a pipeline share syncs", asyn
  * Cuts the power of the first node during pipelines, while its disk is slow. Returns how many writes of each pipeline
  * have survived, or NaN if one is missing although a later one has survived.
  */
-async function cutPower({ connect, cluster, world, sleep }: Scene): Promise<number[]> {
+async function cutPower({ connect, cluster, world, sleep, until }: Scene): Promise<number[]> {
   const lengths: number[] = [];
   for (let round = 0; round < 20; round++) {
     Object.assign(world.disk(nodeName(0)).faults, SLOW_SYNC);
@@ -327,8 +327,10 @@ async function cutPower({ connect, cluster, world, sleep }: Scene): Promise<numb
     await cluster.kill(0, { power: true });
     await cluster.start(0);
     await written;
-    const found = await (await connect(0)).pipeline(times(100, (n) => `EXISTS ${round}:${n}`));
-    assert(found.every((reply) => typeof reply === "number"), `${found}`);
+    const reader = await connect(0);
+    await until(async () => typeof await reader.ask("DBSIZE") === "number");
+    const found = await reader.pipeline(times(100, (n) => `EXISTS ${round}:${n}`));
+    assertEquals(found.filter((reply) => typeof reply !== "number"), []);
     const length = found.lastIndexOf(1) + 1;
     lengths.push(found.slice(0, length).includes(0) ? NaN : length);
   }
