@@ -8,6 +8,7 @@ import type { KvChange, KvGet, Requester } from "../../actors/kv/kv_request.ts";
 import { Scheduler } from "../../actors/runtime/scheduler.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
+import { ringOf } from "../testing/harness.ts";
 import { Session, type SessionServices } from "./session.ts";
 import { encodeCommand } from "./testing/redis_client.ts";
 import { RequestMetrics } from "../../actors/kv/request_metrics.ts";
@@ -20,7 +21,7 @@ import { MemoryBudget } from "../../actors/runtime/memory_budget.ts";
  */
 function served(
   commands: readonly string[],
-  more: { change?(user: null, key: Uint8Array): Promise<unknown> } = {},
+  more: { change?(user: null, key: Uint8Array): Promise<unknown>; isOrdered?: boolean | undefined } = {},
 ) {
   const sent = concatBytes(...commands.map((command) => encodeCommand(command.split(" "))));
   const reads = new Map<string, () => void>();
@@ -57,6 +58,8 @@ function served(
     context: { scheduler: new Scheduler(fake().environment.clock) },
     options: {
       hasUsers: false,
+      isOrdered: more.isOrdered,
+      ring: () => ringOf(3),
       peers: { cutOffs: { count: 0, wasCutOffSince: () => false, wasDelayedByCutOff: () => false } },
       metrics: new RequestMetrics(),
       wallMs: () => 0,
@@ -89,20 +92,24 @@ async function maxReads({ reads, answer }: Pick<ReturnType<typeof served>, "read
 
 const shown = (key: string) => `$${key.length}\r\n${key}\r\n`;
 
-Deno.test("a pipeline reads only a few keys at a time, to limit the memory that unsent values use", async () => {
-  const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
-  const lines = Array.from({ length: 100 }, (_, i) => keys.slice(10 * i, 10 * i + 10));
-  const { reads, answer, replies } = served(["GET slow", ...lines.map((line) => `MGET ${line.join(" ")}`)]);
-  await macrotask();
-  for (const key of [...reads.keys()].slice(1)) answer(key);
-  await macrotask();
-  assertEquals([...reads.keys()], ["slow"], "the next commands wait until values were sent");
-  assertEquals(await maxReads({ reads, answer }), 30);
-  assertEquals(
-    await replies,
-    shown("slow") + lines.map((line) => `*10\r\n${line.map(shown).join("")}`).join(""),
-  );
-});
+for (const isOrdered of [undefined, false]) {
+  const what = isOrdered === false ? "an unordered pipeline" : "a pipeline";
+  Deno.test(`${what} reads only a few keys at a time, to limit the memory that unsent values use`, async () => {
+    const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
+    const lines = Array.from({ length: 100 }, (_, i) => keys.slice(10 * i, 10 * i + 10));
+    const commands = ["GET slow", ...lines.map((line) => `MGET ${line.join(" ")}`)];
+    const { reads, answer, replies } = served(commands, { isOrdered });
+    await macrotask();
+    for (const key of [...reads.keys()].slice(1)) answer(key);
+    await macrotask();
+    assertEquals([...reads.keys()], ["slow"], "the next commands wait until values were sent");
+    assertEquals(await maxReads({ reads, answer }), 30);
+    assertEquals(
+      await replies,
+      shown("slow") + lines.map((line) => `*10\r\n${line.map(shown).join("")}`).join(""),
+    );
+  });
+}
 
 Deno.test("a transaction reads only a few keys at a time, to limit the memory that unsent values use", async () => {
   const { replies, ...store } = served([

@@ -7,6 +7,7 @@ import { assert, assertEquals, assertMatch, assertRejects } from "../../../stora
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import type { RespOptions } from "../../../actors/node/options.ts";
 import { Session } from "../../../net/redis/session.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
@@ -19,17 +20,20 @@ interface WakingStage extends Stage {
   readonly other: number;
 }
 
-function play(test: (stage: WakingStage) => Promise<void>): Promise<void> {
-  return onStage({ nodes: 3, node: { resp: { port: PORT, splitTransactions: true } } }, async (stage) => {
-    const { cluster, world, sleep } = stage;
-    const { network } = world.environment("redis");
-    const connect = (index: number) =>
-      RedisClient.connect(network, { host: cluster.addresses[index]!.split(":")[0]!, port: PORT });
-    await sleep(3_000);
-    const [leader, , other] = await replicasOf(await cluster.connect(), "k");
-    await (await connect(leader!)).ask("GETSET k new");
-    await test({ ...stage, connect, leader: leader!, other: other! });
-  });
+function play(test: (stage: WakingStage) => Promise<void>, resp: Partial<RespOptions> = {}): Promise<void> {
+  return onStage(
+    { nodes: 3, node: { resp: { ...resp, port: PORT, splitTransactions: true } } },
+    async (stage) => {
+      const { cluster, world, sleep } = stage;
+      const { network } = world.environment("redis");
+      const connect = (index: number) =>
+        RedisClient.connect(network, { host: cluster.addresses[index]!.split(":")[0]!, port: PORT });
+      await sleep(3_000);
+      const [leader, , other] = await replicasOf(await cluster.connect(), "k");
+      await (await connect(leader!)).ask("GETSET k new");
+      await test({ ...stage, connect, leader: leader!, other: other! });
+    },
+  );
 }
 
 const orClosed = <T>(reply: Promise<T>) => reply.catch(() => "closed");
@@ -230,6 +234,12 @@ Deno.test("a node that wakes gives an error for a command that has not run, if a
   play(async (stage) => {
     const commands = ["INCR k", "INCR k", "INCR j", "INCR k"];
     assertEquals(await stallPipeline(stage, commands), ["1 -CLUSTERDOWN 1 closed", ["1", "1"]]);
+  }, { ordered: false }));
+
+Deno.test("a node that wakes begins no command of an ordered pipeline that was still waiting", () =>
+  play(async (stage) => {
+    const commands = ["INCR k", "INCR k", "INCR j", "INCR k"];
+    assertEquals(await stallPipeline(stage, commands), ["1 closed", ["1", "0"]]);
   }));
 
 Deno.test("a node that wakes answers a MULTI that has run in part, and begins no further step", () =>

@@ -5,6 +5,8 @@
  */
 
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
+import type { RespOptions } from "../../../actors/node/options.ts";
+import { ORDERED_TAIL } from "../../../net/redis/bulk_load.ts";
 import { Terms } from "../../../actors/replica_store/terms.ts";
 import { type Answer, encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
@@ -25,7 +27,12 @@ interface Scenario extends Stage {
 }
 
 /** Defines a test with one node, whose clients must stay within the budget, and leave it empty. */
-function scenario(title: string, requestsBytes: number, play: (scenario: Scenario) => Promise<void>): void {
+function scenario(
+  title: string,
+  requestsBytes: number,
+  play: (scenario: Scenario) => Promise<void>,
+  resp: Partial<RespOptions> = {},
+): void {
   testWithSubstitutes(title, async () => {
     let measure = () => 0;
     let peakBytes = 0;
@@ -43,7 +50,7 @@ function scenario(title: string, requestsBytes: number, play: (scenario: Scenari
     const warnings: string[] = [];
     await onStage({
       nodes: 1,
-      node: { resp: { port: PORT }, logLevel: "warn" },
+      node: { resp: { ...resp, port: PORT }, logLevel: "warn" },
       internals: { tuning: { requestsBytes } },
       onLog: ({ message }) => warnings.push(message),
     }, async (stage) => {
@@ -225,9 +232,14 @@ scenario("a node with many such clients serves others", 16 * MIB, async ({ conne
   }
 });
 
-for (const keyCount of [1, 3]) {
+// The INCR divides the HSETs into two runs. By default, the last commands of each run take turns between their keys.
+for (
+  const [keyCount, maxRewrites, resp] of [[1, 20, {}], [3, 60 + 2 * ORDERED_TAIL, {}], [3, 60, {
+    ordered: false,
+  }]] as const
+) {
   scenario(
-    `6,000 pipelined HSETs of ${keyCount} keys need few rewrites`,
+    `6,000 pipelined HSETs of ${keyCount} keys need at most ${maxRewrites} rewrites`,
     32 * MIB,
     async ({ connect, world }) => {
       let rewrites = 0;
@@ -243,8 +255,9 @@ for (const keyCount of [1, 3]) {
       assertMatch(String(answers.splice(3_000, 1)), /^-WRONGTYPE/);
       assertEquals(new Set(answers), new Set([1]));
       assertEquals(await client.ask("HLEN h0"), 6_000 / keyCount - 1);
-      assert(rewrites <= 20 * keyCount, `${rewrites} rewrites`);
+      assert(rewrites <= maxRewrites, `${rewrites} rewrites`);
     },
+    resp,
   );
 }
 
