@@ -145,9 +145,9 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       const object = store.memory[this.index]!;
       return { ok: true, object, gcRound: world.announced, term, isEqual: true, needsLateCopy: false };
     })),
-  bug("every change counts as blind", "blindFaults", 1, () =>
+  bug("every change counts as blind", "blindFaults", 2, () =>
     substitute(changeModule, () => ({ isBlind: () => true }))),
-  bug("a batch that writes nothing skips the read", "blindSets", 1, () =>
+  bug("a batch that writes nothing skips the read", "blindSets", 21, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "overwrites", () => () => true)),
 
   // Bugs in linearizable reads
@@ -159,7 +159,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     misread("reader", trustPlainValue), VANISHES),
   bug("a replica does not remember that a change came late", "reads", 23, () =>
     substitute(readingModule, () => ({ comesLate: () => false }))),
-  bug("a replica answers from a record that is not synced", "crashes", 49, () =>
+  bug("a replica answers from a record that is not synced", "crashes", 57, () =>
     substituteMethod(ModelStore.prototype, "whenDurable", () => function (this: ModelStore, _key, answer) {
       this.world.after(0, this.start, answer);
     })),
@@ -180,7 +180,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
   // Bugs in choosing which of several concurrent versions wins
   bug("a change carries the present time in place of the write time of its base", "ties", 4, () =>
     mischange(({ inherited: _, ...rest }) => rest), VANISHES),
-  bug("a change that replaces the value or finds none carries the present time", "lostLogouts", 1, giveChangesOwnTime,
+  bug("a change that replaces the value or finds none carries the present time", "lostLogouts", 2, giveChangesOwnTime,
     "a change undoes an overwrite"),
   bug("a set hides the changes that were made after it had failed", "failedSets", 21, () =>
     substitute(winnerModule, (original) => ({
@@ -198,7 +198,7 @@ export const MODEL_BUGS: readonly ModelBug[] = [
       isHidden: (sibling, siblings) =>
         original.isHidden(sibling, siblings) || !sibling.isOverwrite && siblings.some(original.isPlainOverwrite),
     })), VANISHES),
-  bug("a write that finds the key absent leaves no ballot", "failedChanges", 40, () =>
+  bug("a write that finds the key absent leaves no ballot", "failedChanges", 6, () =>
     substitute(readingModule, ({ isSettled }) => ({
       isSettled: (object, term) => object === null || isSettled(object, term),
     })), "a failed change returns"),
