@@ -36,8 +36,8 @@
  * Overwrites: among concurrent `set`s and `delete`s, the latest hides the others (`winner.ts`). The hidden ones must
  * not reappear when the latest is removed. So a write that replaces the latest one also removes those that it hides. An
  * older overwrite may also still be in flight, for example as a hint. So a delete with a context takes the place of the
- * overwrite that it deletes: its tombstone gets the overwrite flag, and a time just before that of the overwrite. It then
- * hides the earlier overwrites, but no later write, and no atomic change that has inherited the overwrite's time.
+ * overwrite that it deletes: its tombstone gets the overwrite flag, and a time just before that of the overwrite. It
+ * then hides the earlier overwrites, but no later write, and no atomic change that has inherited the overwrite's time.
  *
  * Re-sent writes: if a coordinator does not answer, the sender cannot know whether it has created a version. So the
  * sender makes another attempt with the same request id, and one write could become two siblings. To prevent that, only
@@ -335,9 +335,9 @@ function rewriteMarkerOf({ writerId, counter }: Dot): Dot {
 }
 
 /**
- * Adds the rewrite markers (see the module comment) for a plain write, if one of the key's `siblings` is a value written
- * by an atomic change, or if the write deletes a value with a context. Adds none if the vector would become too long. The
- * old value may then remain as a sibling, but no data is lost.
+ * Adds the rewrite markers (see the module comment) for a plain write, if one of the key's `siblings` is a value
+ * written by an atomic change, or if the write deletes a value with a context. Adds none if the vector would become too
+ * long. The old value may then remain as a sibling, but no data is lost.
  */
 export function withRewriteMarkers(
   vector: VersionVector,

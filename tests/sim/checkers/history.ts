@@ -146,7 +146,7 @@ export interface ClientOperation {
    * two.
    */
   isTwice?: boolean;
-  /** Whether a plain write was retried or got its time from a slow clock while this call ran (see `disturbances.ts`). */
+  /** Whether a plain write was retried or got its time from a slow clock during this call (see `disturbances.ts`). */
   isDisturbed?: boolean;
   /**
    * For a write with W = 1: the time from which it must survive data loss, because it is durable on disks that no fault
