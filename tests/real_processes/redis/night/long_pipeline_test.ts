@@ -10,13 +10,17 @@ import { Fleet } from "../../helpers/fleet.ts";
 import { isInstalled, outputOf, runs, Scratch } from "../../helpers/harness.ts";
 import { lockCpu } from "../../helpers/locks.ts";
 
-const KEYS = Array.from({ length: 10_000 }, (_, index) => `views:${index}`);
+const COUNT = 10_000;
+
+/** Each library counts its own keys. */
+const keysOf = (library: string): string[] =>
+  Array.from({ length: COUNT }, (_, index) => `${library}:${index}`);
 
 const PYTHON = `
 import sys, redis
 pipeline = redis.Redis(port=int(sys.argv[1])).pipeline(transaction=False)
 for index in range(int(sys.argv[2])):
-    pipeline.incr(f"views:{index}")
+    pipeline.incr(f"redis-py:{index}")
 pipeline.execute()
 `;
 
@@ -31,13 +35,13 @@ const LIBRARIES: Readonly<Record<string, Library>> = {
     isMissing: false,
     async send(port) {
       const redis = new Redis({ port });
-      await redis.pipeline(KEYS.map((key) => ["incr", key])).exec();
+      await redis.pipeline(keysOf("ioredis").map((key) => ["incr", key])).exec();
       await redis.quit();
     },
   },
   "redis-py": {
     isMissing: !runs("python3", ["-c", "import redis"]),
-    send: (port) => outputOf(".", "python3", "-c", PYTHON, `${port}`, `${KEYS.length}`),
+    send: (port) => outputOf(".", "python3", "-c", PYTHON, `${port}`, `${COUNT}`),
   },
   "go-redis": {
     isMissing: !isInstalled("go"),
@@ -45,7 +49,7 @@ const LIBRARIES: Readonly<Record<string, Library>> = {
       using scratch = new Scratch();
       const source = fileURLToPath(new URL("../../helpers/redis_clients/go_redis/pipeline", import.meta.url));
       await outputOf(source, "go", "build", "-buildvcs=false", "-o", `${scratch.path}/pipeline`, ".");
-      await outputOf(".", `${scratch.path}/pipeline`, `${port}`, `${KEYS.length}`);
+      await outputOf(".", `${scratch.path}/pipeline`, `${port}`, `${COUNT}`);
     },
   },
 };
@@ -62,9 +66,8 @@ for (const nodes of [1, 3]) {
         name,
         ignore: isMissing,
         async fn() {
-          await redis.del(KEYS);
           await send(port);
-          assertEquals(new Set(await redis.mget(KEYS)), new Set(["1"]));
+          assertEquals(new Set(await redis.mget(keysOf(name))), new Set(["1"]));
         },
       });
     }

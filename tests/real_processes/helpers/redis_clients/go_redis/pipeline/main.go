@@ -20,7 +20,7 @@ func main() {
 	}
 	pipeline := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + os.Args[1]}).Pipeline()
 	for index := 0; index < count; index++ {
-		pipeline.Incr(ctx, fmt.Sprintf("views:%d", index))
+		pipeline.Incr(ctx, fmt.Sprintf("go-redis:%d", index))
 	}
 	if _, err := pipeline.Exec(ctx); err != nil {
 		log.Fatal(err)
