@@ -80,7 +80,8 @@ async function start(
 ): Promise<Subject> {
   say(`${port}: starting and warming ${NODES} nodes`);
   const httpPorts = freePorts(NODES);
-  const flags = (number: number) => ["--http-port", `${httpPorts[number]}`];
+  // In order, a few Redis pipelines would not have all their calls in flight, and would understate the capacity.
+  const flags = (number: number) => ["--http-port", `${httpPorts[number]}`, "--resp-ordered", "false"];
   const onLog = (line: string) => /a member is slow|requests fail/.test(line) || say(line);
   const cluster = stack.use(
     await BenchCluster.start(NODES, { root, isSecured: true, flags, logLevel: "info", onLog }),
