@@ -8,8 +8,8 @@
  *
  * The idea: first read only the versions of all keys, and then run the commands. A key never returns to an earlier
  * version. So a command that finds the same version again sees the value that the key had between the two rounds, and
- * all such commands see one moment (the "double collect" of Afek et al., "Atomic Snapshots of Shared Memory", 1993). The
- * first command that finds another version is still in order, because it sees a later moment. The commands after it
+ * all such commands see one moment (the "double collect" of Afek et al., "Atomic Snapshots of Shared Memory", 1993).
+ * The first command that finds another version is still in order, because it sees a later moment. The commands after it
  * run again, one by one.
  */
 

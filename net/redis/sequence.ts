@@ -22,7 +22,7 @@ import { isBulk } from "./bulk_load.ts";
 import { sharedKeyOf, stepKeyOf } from "./data_commands.ts";
 import type { RedisReply } from "./datatypes/reply.ts";
 import { MAX_KEYS } from "./gather.ts";
-import { MAX_WEIGHT, weightOf } from "./pipeline.ts";
+import { MAX_WEIGHT, weightOf } from "./command_weight.ts";
 import type { CommandCall } from "./resp_command.ts";
 import type { SharedCall } from "./shared_step.ts";
 
