@@ -111,6 +111,37 @@ Deno.test("without a majority of the owners, a linearizable write fails, althoug
     assertEquals((await client.set("k", "plain")).sloppy, true);
   }));
 
+Deno.test("a linearizable delete removes a put that the leader has missed, and hides a sloppy set just before it", () =>
+  onStage({ nodes: 5 }, async ({ cluster, world, sleep }) => {
+    await using operator = await cluster.connect();
+    const owners = await replicasOf(operator, "{k}");
+    const [leader, follower] = owners as [number, number];
+    const fallbacks = others(5, ...owners);
+    await using atLeader = await cluster.connect({ to: [leader] });
+    await using atFollower = await cluster.connect({ to: [follower] });
+    await using atFallback = await cluster.connect({ to: [fallbacks[0]!] });
+    await atLeader.set("{k}", "takes the term", { linearizable });
+
+    Object.assign(world.network.link(nodeName(follower), nodeName(leader)), {
+      delayMinMs: 50,
+      delayMaxMs: 50,
+    });
+    await atFollower.put("{k}put", "v");
+    await atLeader.delete("{k}put", { linearizable });
+
+    world.network.partition(owners.map(nodeName), fallbacks.map(nodeName));
+    await sleep(10_000);
+    assertEquals((await atFallback.set("{k}set", "v")).sloppy, true);
+    await sleep(10);
+    await atLeader.delete("{k}set", { linearizable });
+    world.heal();
+    await cluster.heal();
+    await sleep(30_000); // the hints are delivered
+    for (const key of ["{k}put", "{k}set"]) {
+      assertEquals((await operator.get(key, { r: 3 })).texts(), [], key);
+    }
+  }));
+
 Deno.test("a linearizable set whose response is lost is not sent again", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     await using other = await cluster.connect();

@@ -48,7 +48,6 @@ Deno.test("every write that finds nothing to do ends a failed change, also after
       ...["SREM $ eve", "DEL $", "LSET $ 0 v", "EVAL return(0) 1 $", "SMOVE $ none eve", "MOVE $ 1"],
       ...["RENAME $ none", "RENAME none $", "COPY none $"],
       update,
-      (key) => client.delete(key, { linearizable: true }),
     ];
     const onPlain: Call[] = [
       ...["SET $ v NX", "MSETNX $ v", "LPOP $", `RENAMENX $ ${tag}`],
