@@ -8,7 +8,7 @@
  * only if the destination has not changed in the meantime, so that older data never replaces newer data.
  */
 
-import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
+import { type Arguments, NO_SUCH_KEY, SYNTAX_ERROR, word } from "./datatypes/arguments.ts";
 import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
@@ -235,22 +235,6 @@ const moveMember = inSteps(async (client, parameters) => {
   throw new ReplyError(SET_CHANGED);
 });
 
-const isNull = ({ bytes }: EncodedReply) => ["*-1", "_\r\n"].includes(decodeLatin1(bytes.subarray(0, 3)));
-
-/** Creates the implementation of LMPOP or ZMPOP, which try their keys one after the other. */
-function popping(name: string): RedisCommand["run"] {
-  return async (client, [given, ...words]) => {
-    const count = parseInteger(given);
-    if (words.length === count) throw new ReplyError(SYNTAX_ERROR);
-    let reply: EncodedReply | undefined;
-    for (const key of distinct(words.slice(0, count))) {
-      reply = (await change(client, key, [[bulk(name), bulk("1"), key, ...words.slice(count)]])).replies![0]!;
-      if (!isNull(reply)) break;
-    }
-    return reply!;
-  };
-}
-
 /** Creates the implementation of a command such as SUNIONSTORE, which computes its destination from other keys. */
 function storing(name: string, command: DataCommand): RedisCommand["run"] {
   return async (client, parameters) => {
@@ -287,8 +271,6 @@ export const SEVERAL_KEYS: Readonly<Record<string, RedisCommand["run"]>> = {
   renamenx: renaming(false),
   copy,
   smove: moveMember,
-  lmpop: popping("lmpop"),
-  zmpop: popping("zmpop"),
   ...STORES,
 };
 

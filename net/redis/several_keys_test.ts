@@ -2,14 +2,15 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { simulated } from "./testing/simulated.ts";
 
-Deno.test("MSETNX and LMOVE are refused for several keys, and change nothing", async () => {
+Deno.test("MSETNX, LMOVE, LMPOP and ZMPOP are refused for several keys, and change nothing", async () => {
   await simulated(1, async (connect) => {
     const client = await connect(0);
     await client.ask("RPUSH a 1 2");
-    for (const command of ["MSETNX b 1 c 2", "LMOVE a b LEFT LEFT", "RPOPLPUSH a b"]) {
+    const pops = ["LMPOP 2 b a LEFT", "ZMPOP 2 b c MIN"];
+    for (const command of ["MSETNX b 1 c 2", "LMOVE a b LEFT LEFT", "RPOPLPUSH a b", ...pops]) {
       assertMatch(
         String(await client.ask(command)),
-        /^-ERR \w+ is not supported for several keys: operations are atomic/,
+        /^-ERR \w+ is not supported for several keys: operations are atomic.*one command per key/,
       );
     }
     assertEquals(await client.pipeline(["EXISTS b c", "RPOPLPUSH a a", "LRANGE a 0 -1"]), [0, "2", [

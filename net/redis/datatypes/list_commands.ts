@@ -148,7 +148,7 @@ export const LIST_COMMANDS: DataCommands = {
   lpop: popping("lpop", "Removes elements from the head, and returns them.", true),
   rpop: popping("rpop", "Removes elements from the tail, and returns them.", false),
   lmpop: poppingFirstKey(
-    "Like LPOP or RPOP, for the first list that exists.",
+    "Like LPOP or RPOP. It takes only one key.",
     "list",
     ["left", "right"],
     pop,

@@ -212,7 +212,7 @@ export const SORTED_SET_COMMANDS: DataCommands = {
   zpopmin: popping("Removes the members with the lowest scores, and returns them.", true),
   zpopmax: popping("Removes the members with the highest scores, and returns them.", false),
   zmpop: poppingFirstKey(
-    "Like ZPOPMIN or ZPOPMAX, for the first sorted set that exists.",
+    "Like ZPOPMIN or ZPOPMAX. It takes only one key.",
     "zset",
     ["min", "max"],
     (key, isLowest, count) => pop(key, isLowest, count).map(asPair),
