@@ -165,6 +165,11 @@ export class AtomicCaller {
       operation.saidSloppy = written.sloppy;
       return [];
     }
+    // On these keys, every other `SET` is sent as its native equivalent.
+    if (verb === "SET" && typeOf(key) === "overwritten" && id % 2 === 0) {
+      await this.client.set(key, value!, { ...options, contentType: null, linearizable: true });
+      return ["OK"];
+    }
     if (verb === "compareAndSet") {
       const context = this.#seen.get(key)?.context;
       const asked = { ...options, contentType: null, ...(context && { context }) };
