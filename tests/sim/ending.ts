@@ -6,9 +6,11 @@
 import { LIMITS } from "../../storage/util/limits.ts";
 import { FEW } from "./checkers/ending_checkers.ts";
 import { isTermKey } from "../../actors/dynamo/object/stored_key.ts";
+import { hasLoss, lossPath } from "../../actors/node/lost_data.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { Cluster } from "../../net/test_cluster/cluster.ts";
+import { SIMULATED_PATH } from "../../net/test_cluster/machine.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";
@@ -225,6 +227,16 @@ export async function untilTablesAreRebuilt(cluster: Cluster): Promise<void> {
   ) {
     await cluster.sleep(POLL_MS);
   }
+}
+
+/** Removes the markers of lost data, as an operator would, and lets the members that had one finish leaving. */
+export async function acceptLosses(cluster: Cluster): Promise<void> {
+  const world = cluster.simulation!;
+  for (const address of cluster.addresses) {
+    const { disk } = world.environment(`node${cluster.indexOf(address) + 1}`);
+    if (hasLoss(disk, SIMULATED_PATH)) disk.remove(lossPath(SIMULATED_PATH));
+  }
+  await cluster.sleep(SETTLE_MS);
 }
 
 /** Waits until all hints are delivered, or {@link HINTS_MS} has passed. */

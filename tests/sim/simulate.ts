@@ -6,6 +6,7 @@
 
 import { FOUNDED } from "../../actors/admin/seeds.ts";
 import { CALL_HIT_BUG } from "../../actors/calls/bugs.ts";
+import { DATA_LOST } from "../../actors/node/lost_data.ts";
 import { ASSERTION_FAILED } from "../../storage/util/assert.ts";
 import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
 import { VOTED } from "../../actors/membership/rebalancer.ts";
@@ -25,7 +26,8 @@ import { Copies } from "./checkers/copies.ts";
 import { Disturbances } from "./checkers/disturbances.ts";
 import { Durability } from "./checkers/durability.ts";
 import { clockErrorOf } from "./checkers/expired.ts";
-import { CONNECT_MS, endingOf, SETTLE_MS, untilTablesAreRebuilt } from "./ending.ts";
+import { noFalseReports } from "./checkers/false_reports.ts";
+import { acceptLosses, CONNECT_MS, endingOf, SETTLE_MS, untilTablesAreRebuilt } from "./ending.ts";
 import { type Figure, figuresOf, joinsOf } from "./report/figures.ts";
 import { type ClientOperation, History } from "./checkers/history.ts";
 import { countUndecided } from "./checkers/linearizable.ts";
@@ -97,6 +99,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   /** The most recently opened storage engine of each node, by node index. */
   const stores = new Map<number, Engine>();
   const endsMs: number[] = [];
+  const lossReports: string[] = [];
   let hintActors = 0;
   const resent = new Resent();
   const disturbances = new Disturbances();
@@ -136,6 +139,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     onLog: (line) => {
       logged.push(...violationsIn(line));
       if (isLastStep(line)) endsMs.push(line.at);
+      if (line.message === DATA_LOST) lossReports.push(`${line.at.toFixed(1)} ${line.node}`);
       onLog?.(line);
     },
     ...(onMessage && { onMessage }),
@@ -158,6 +162,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     });
     await untilTablesAreRebuilt(cluster);
     await cluster.sleep(SETTLE_MS);
+    if (lossReports.length > 0) await acceptLosses(cluster);
     ending = await endingOf(plan, cluster, history, stores, judgesTrees).catch((error: Error) => {
       violations.push({ checker: "the cluster cannot be asked after healing", detail: error.message });
       return { nodes: [], replicas: [] };
@@ -177,6 +182,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   }
   const evidence = { ...evidenceOf(plan, cluster, hintActors), resent: resent.count, operations, ending };
   violations.push(...durability.violations, ...past?.violations ?? [], ...check(evidence), ...logged);
+  violations.push(...noFalseReports(plan, lossReports));
   const report = {
     plan,
     operations,
