@@ -19,7 +19,7 @@ import { addressesOf, currentRing, describeHarmful, findAwaited, proposerView } 
 import { describeCopies, findCautions, findRisks } from "./change_risks.ts";
 import { askDiskUsage, ownFreeSpace } from "./disk_usage.ts";
 import { pendingUpdates } from "./member_settings.ts";
-import { allSettings, notEmpty } from "./membership_commands.ts";
+import { allSettings, notEmpty, refuseLoss } from "./membership_commands.ts";
 import { estimateMoveMs } from "./move_estimate.ts";
 import { ASK, type Operator } from "./options.ts";
 
@@ -85,6 +85,7 @@ async function changeOf(
     case "replace":
       return { kind, id: ids[0]!, member, isGone: !alive.has(ids[0]!) };
     case "leave":
+      return await refuseLoss(self, ids) ?? { kind, ids };
     case "force-remove":
       return { kind, ids };
     case "rebalance": {

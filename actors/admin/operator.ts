@@ -150,6 +150,9 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         secretNames: () => options.secrets.names(),
         saveSecret: (step) => options.secrets.save(step),
         summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
+        announceLoss: (_, from) => {
+          if (from) health.onLossAnnounced(from.node);
+        },
         probe: (node) => probe(options.others, node),
         inquire: () => inquire(self),
         contacted: ({ known }) => rejoin(self, known),

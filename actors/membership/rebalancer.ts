@@ -128,7 +128,8 @@ async function askForReports(context: RebalancerContext, ring: Ring): Promise<Ma
         ready: new Set(progress.ready),
         incomplete: new Set(progress.incomplete),
       };
-      const isLast = leaving.includes(id) && moves.length === 0;
+      // A member with an unaccepted loss stays, because its marker would vanish with it.
+      const isLast = leaving.includes(id) && moves.length === 0 && !progress.hasLoss;
       reports.set(id, isLast ? { ...report, isEmptied: await holdsNothing(context, id, since) } : report);
     }),
   );

@@ -12,6 +12,9 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 
 const ADVICE = "restore a backup, or remove the marker file to accept the loss";
 const MARKER_TEXT = encodeUtf8(`This node has lost data that had no other replica: ${ADVICE}.\n`);
+/** The error that a node logs when it marks a loss, and at every start until the loss is accepted. */
+export const DATA_LOST =
+  `corrupted records have no other replica: writes may be lost, and deleted keys may return; ${ADVICE}`;
 
 type MarkerEnvironment = Pick<Environment, "disk" | "log">;
 
@@ -31,9 +34,7 @@ export function hasLoss(disk: Disk, path: string): boolean {
 
 /** Marks a loss durably. Call this before the evidence of the loss is discarded. @throws {DiskError} */
 export async function markLoss({ disk, log }: MarkerEnvironment, path: string): Promise<void> {
-  const message =
-    `corrupted records have no other replica: writes may be lost, and deleted keys may return; ${ADVICE}`;
-  log.error(message, { marker: lossPath(path) });
+  log.error(DATA_LOST, { marker: lossPath(path) });
   using file = disk.open(lossPath(path), { write: true, create: true });
   try {
     if (file.size() === 0) writeAll(file, [MARKER_TEXT], 0);

@@ -53,7 +53,7 @@ export class JournalTrustKeeper implements TrustKeeper {
     if (next !== before) this.now = decideTrust(next);
     const isSame = next.remembersVotes === before.remembersVotes && next.missing === before.missing &&
       next.lost === before.lost && next.outdated === before.outdated && next.rounds === before.rounds &&
-      alongside.length === 0;
+      next.hasDiscarded === before.hasDiscarded && alongside.length === 0;
     const saving = isSame && this.#saving !== null ? this.#saving : this.save(alongside);
     if (event.kind === "forgotStart" || event.kind === "missedRound") this.onOlderCopy();
     this.#settle();

@@ -18,16 +18,23 @@ const ROUNDS_VALUES = ["sure", "doubted", "new"] as const;
 const partitionList = array(null, u16);
 /** In the journal field `OUTDATED`, this byte means "all partitions". A real list has two bytes per partition. */
 const ALL = Uint8Array.of(1);
+/** As the second byte of the field `MISSING`, this means `hasDiscarded`. Release 0.1.0 reads only the first byte. */
+const DISCARDED = 1;
 
 /** Encodes a {@link SavedTrust} as journal fields. The caller saves them with one call of `NodeJournal.setAll`. */
 export function trustRecord(
-  { remembersVotes, missing, lost, rounds, outdated }: SavedTrust,
+  { remembersVotes, missing, lost, rounds, outdated, hasDiscarded }: SavedTrust,
 ): MetadataEntry[] {
   const field = <T>(values: readonly T[], value: T) =>
     value === values[0] ? new Uint8Array(0) : Uint8Array.of(values.indexOf(value));
   return [
     [VOTES, field(VOTES_VALUES, remembersVotes)],
-    [MISSING, field(MISSING_VALUES, missing)],
+    [
+      MISSING,
+      hasDiscarded
+        ? Uint8Array.of(MISSING_VALUES.indexOf(missing), DISCARDED)
+        : field(MISSING_VALUES, missing),
+    ],
     [ROUNDS, field(ROUNDS_VALUES, rounds)],
     [OUTDATED, encodePartitions(outdated)],
     [LOST, encodePartitions(lost)],
@@ -47,6 +54,7 @@ export function savedTrust(journal: Pick<NodeJournal, "get">): SavedTrust {
     lost: lost === "all" ? [] : lost,
     outdated: decodePartitions(journal.get(OUTDATED)),
     rounds: field(ROUNDS_VALUES, ROUNDS),
+    ...journal.get(MISSING)?.[1] === DISCARDED && { hasDiscarded: true },
   };
 }
 

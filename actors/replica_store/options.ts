@@ -26,6 +26,8 @@ export interface ReplicaStoreOptions {
   readonly trust: TrustRef;
   /** Durably records that the store is about to discard records that have no other replica. Rejects if it cannot. */
   reportLoss(): Promise<void>;
+  /** Whether the node has reported a loss that the operator has not accepted yet. */
+  hasLoss(): boolean;
   /** This node's progress in tombstone collection. The store needs it to refuse objects that could undo a delete. */
   readonly gcRounds: GcRoundsView;
   /** Returns the newest ring, and whether client writes must wait until the members have agreed on the next ring. */

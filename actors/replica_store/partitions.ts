@@ -5,7 +5,7 @@
  * writes, and is backfilled from the other owners. A copy is **outdated** if it may hold values that were deleted since
  * (`actors/dynamo/recovery/outdated.ts`). It accepts no writes, and the store sends nothing from it, until the
  * backfiller replaces it or accepts it as it is. `actors/dynamo/recovery/replica_states.ts` lists all states and what
- * they allow.
+ * they allow. `damage.ts` handles damaged records.
  *
  * Whenever the store may have lost versions that it created, it takes a new id in version vectors (its writer id).
  * Otherwise it might use the same version number twice (`object.ts`, "The gap rule").
@@ -18,9 +18,9 @@ import {
   type CopyState,
   type CopyStates,
 } from "../dynamo/recovery/replica_states.ts";
-import { EngineError, NOTHING_TO_FLUSH, type SalvageLoss } from "../../storage/engine/engine.ts";
-import { dataPartition, isLocal } from "../../storage/engine/local.ts";
-import { hasOnlyCopy, hasOtherOwner, isAlone } from "../dynamo/recovery/last_copy.ts";
+import { EngineError, NOTHING_TO_FLUSH } from "../../storage/engine/engine.ts";
+import { DamageHandler } from "./damage.ts";
+import { isAlone } from "../dynamo/recovery/last_copy.ts";
 import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
@@ -33,6 +33,7 @@ import { mayLackWrites } from "../dynamo/recovery/trust.ts";
 import { OutdatedCopies } from "../dynamo/recovery/outdated.ts";
 import { mayDrop, Ownership, type Placement } from "../dynamo/ring/ownership.ts";
 import type {
+  Backfilled,
   Losses,
   MoveProgress,
   PartitionSizes,
@@ -40,12 +41,10 @@ import type {
 } from "../messages/store_protocol.ts";
 import type { Integrity, StoreRun } from "../messages/removal_protocol.ts";
 import type { NodeContext } from "../messages/directory.ts";
-import { ifExpected, isExpected, throwIfBug } from "../../storage/util/expected.ts";
+import { throwIfBug } from "../../storage/util/expected.ts";
 
 const LOSS_ID_BYTES = 8;
 const DROP_RETRY_MS = 10_000;
-/** The delay before retrying a salvage that keeps failing, because each attempt reads the damaged files again. */
-const SALVAGE_RETRY_MS = 5_000;
 
 export class Partitions implements CopyStates {
   readonly ownership: Ownership;
@@ -53,14 +52,9 @@ export class Partitions implements CopyStates {
   readonly outdated: OutdatedCopies;
   /** Whether client writes are refused until the members have agreed on the next ring. */
   writesBlocked: boolean;
-  damaged = 0;
+  readonly damage: DamageHandler = new DamageHandler(this);
   readonly #dropping = new Set<number>();
   #runId = "";
-  /**
-   * The partitions from which the running salvage (rewrite of damaged files) discards records; null if none is running.
-   */
-  #salvaged: ReadonlySet<number> | null = null;
-  #salvageAgainAt = -Infinity;
   /**
    * Resolves when the partitions last handed off have been dropped; null once `onHandedOff` has been scheduled for
    * them.
@@ -74,7 +68,7 @@ export class Partitions implements CopyStates {
     readonly index: UpkeepIndex,
   ) {
     const { trust } = options;
-    const { missing, lost, outdated } = trust.now;
+    const { missing, lost, outdated, hasDiscarded } = trust.now;
     const { ring, writesBlocked } = options.current();
     this.writesBlocked = writesBlocked;
     this.ownership = new Ownership(options.node, ring);
@@ -91,7 +85,7 @@ export class Partitions implements CopyStates {
       saveLost: (partitions, kind) =>
         records.isClosed
           ? Promise.reject(new Error("the store is closed"))
-          : trust.note({ kind, partitions }),
+          : trust.note({ kind, partitions, ...this.damage.hasDiscarded && { hasDiscarded: true } }),
       onComplete: () => {
         void trust.note({ kind: "backfilled" });
         // Flush the drops of partitions from the log into immutable files. If a truncated log lost the drop of a
@@ -110,6 +104,7 @@ export class Partitions implements CopyStates {
       // Partitions that are still moving to this node may lack more than their last writes.
       this.incomplete.markMissing([...this.ownership.incoming]);
     }
+    if (hasDiscarded) this.damage.noteDiscarded([...lost, ...this.incomplete.lost]);
     void this.incomplete.markLost([...lost, ...this.outdated.list()]);
     // A single-node cluster has no other owner to backfill from, so clear the "may lack writes" state right away.
     if (isAlone(ring, options.node) && mayLackWrites(trust.now)) void trust.note({ kind: "backfilled" });
@@ -171,7 +166,8 @@ export class Partitions implements CopyStates {
       ? []
       : [...receiving].filter((partition) => !this.incomplete.needsBackfill(partition));
     const incomplete = this.incomplete.list().losses.map(({ partition }) => partition);
-    return { epoch: ring.epoch, since, ready, incomplete, runId };
+    const hasLoss = this.options.hasLoss();
+    return { epoch: ring.epoch, since, ready, incomplete, runId, ...hasLoss && { hasLoss } };
   }
 
   /**
@@ -248,8 +244,8 @@ export class Partitions implements CopyStates {
 
   losses(): Losses {
     // Report damage even during a membership change, because the change may be waiting for that copy to be salvaged.
-    const damaged = this.#salvaged ? [] : this.records.engine.salvaging?.damaged() ?? [];
-    if (!this.#salvaged && damaged.length === 0) this.options.salvageFailures?.clear();
+    const damaged = this.damage.salvaged ? [] : this.records.engine.salvaging?.damaged() ?? [];
+    if (!this.damage.salvaged && damaged.length === 0) this.options.salvageFailures?.clear();
     const incomplete = this.incomplete.list();
     const isFull = incomplete.losses.length > 0 && (this.options.space?.refusal ?? null) !== null;
     return { ...incomplete, outdated: this.outdated.list(), damaged, isFull };
@@ -262,8 +258,7 @@ export class Partitions implements CopyStates {
     const gained = this.ownership.takeRing(ring);
     const { receiving, incoming } = this.ownership;
     const hasLostData = this.incomplete.lost.size > 0;
-    // Damage that was waiting for a repair becomes a loss if the other owners are now gone.
-    if (ring.change?.gone.length) this.reportLastCopies(this.#listUnrepaired()).catch(this.context.crash);
+    if (ring.change?.gone.length) this.damage.onMembersGone();
     this.incomplete.takeRing(ring, receiving, incoming);
     // If this node has skipped a ring epoch, it may have been restored from an old backup. It then cannot assume that
     // it has already copied the partitions that it gains, and fetches them all.
@@ -272,7 +267,7 @@ export class Partitions implements CopyStates {
     const owned = [...unfetched].filter((partition) => !incoming.has(partition));
     if (hasLostData) void this.incomplete.markLost(owned);
     else this.incomplete.markMissing(owned);
-    if (this.incomplete.awaited + unfetched.size > 0) this.#backfill();
+    if (this.incomplete.awaited + unfetched.size > 0) this.backfill();
     for (const partition of this.outdated.list()) {
       if (!this.ownership.has(partition)) this.outdated.clear(partition);
     }
@@ -355,7 +350,7 @@ export class Partitions implements CopyStates {
   /** Marks all partitions as incomplete and outdated, because the data directory may be an old backup. */
   onOlderCopy(): void {
     this.records.dots.renew();
-    this.#onLoss();
+    this.renewRunId();
     this.incomplete.markAllLost();
     const { engine } = this.records;
     void this.outdated.add(
@@ -363,7 +358,7 @@ export class Partitions implements CopyStates {
     );
     void this.options.trust.note({ kind: "storeChecked", missing: "any", outdated: this.outdated.list() });
     this.#rebuildOutdatedTrees();
-    this.#backfill();
+    this.backfill();
   }
 
   /**
@@ -372,89 +367,6 @@ export class Partitions implements CopyStates {
    */
   #rebuildOutdatedTrees(): void {
     for (const partition of this.outdated.list()) this.index.trees.rebuild(partition);
-  }
-
-  /** Marks a partition as incomplete, because a record in it is damaged. Resolves to false if this cannot be saved. */
-  onDamaged(partition: number): Promise<boolean> {
-    this.damaged++;
-    this.#onLoss();
-    const wasComplete = !this.incomplete.blocksReads(partition);
-    const isSaved = this.incomplete.markLost([partition]);
-    if (wasComplete) {
-      // Recompute the hash tree without the damaged record, so that anti-entropy notices that the record is missing.
-      this.index.trees.rebuild(partition);
-      this.#backfill();
-    }
-    return isSaved;
-  }
-
-  /** Like {@link Partitions.onDamaged}, for a caller that discards the damaged record if this resolves to true. */
-  async beforeDiscard(partition: number): Promise<boolean> {
-    return await this.onDamaged(partition) && await this.reportLastCopies([partition]);
-  }
-
-  /** Reports a loss if one of these partitions has no other owner. Resolves to false if the report cannot be saved. */
-  async reportLastCopies(partitions: readonly number[]): Promise<boolean> {
-    const { ring, node } = this.ownership;
-    if (!hasOnlyCopy(ring, node, partitions)) return true;
-    return await this.options.reportLoss().then(() => true, ifExpected(false));
-  }
-
-  /** The partitions that have damaged records, or have discarded some in this run and not fetched them again. */
-  #listUnrepaired(): number[] {
-    const { salvaging, damageAtOpen } = this.records.engine;
-    const hasDiscarded = this.damaged > 0 || damageAtOpen.some(({ kind }) => kind === "corrupt");
-    return [...salvaging?.damaged() ?? [], ...hasDiscarded ? this.incomplete.lost : []];
-  }
-
-  /** Tells the engine to rewrite its damaged files. Records that get lost by this are fetched from the other owners. */
-  async salvage(): Promise<void> {
-    const { log } = this.records;
-    const { clock } = this.context.environment, { salvageFailures } = this.options;
-    if (this.#salvaged !== null || clock.now() < this.#salvageAgainAt) return;
-    this.#salvaged = new Set();
-    try {
-      await this.records.salvage({
-        hasOtherCopies: (partition) => hasOtherOwner(this.ownership.ring, this.options.node, partition),
-        onLoss: (loss) => this.#beforeSalvage(loss),
-      });
-    } catch (error) {
-      if (!isExpected(error)) return this.context.crash(error);
-      salvageFailures?.add(error);
-      if (salvageFailures?.lasting) this.#salvageAgainAt = clock.now() + SALVAGE_RETRY_MS;
-      if (!this.records.isClosed) {
-        log.warn("damaged files could not be rebuilt yet", { error: String(error) });
-      }
-    }
-    const salvaged = [...this.#salvaged];
-    this.#salvaged = null;
-    if (this.records.isClosed) return;
-    this.index.afterSalvage();
-    if (salvaged.length === 0) return;
-    // Invalidate all backfills, to or from this node, that began before the salvage discarded the records.
-    this.#onLoss();
-    void this.incomplete.markLost(salvaged);
-    this.#backfill();
-  }
-
-  /**
-   * Called before the engine discards damaged records. Marks their partitions as incomplete, and as outdated if older
-   * records may return. Resolves to false if the marks cannot be saved; the engine then changes nothing.
-   */
-  async #beforeSalvage({ lost, uncovered }: SalvageLoss): Promise<boolean> {
-    if (!await this.index.trees.beforeSalvage(lost.map(dataPartition))) return false;
-    if (lost.every(isLocal)) return true;
-    this.records.dots.renew();
-    this.#onLoss();
-    this.damaged++;
-    const owned = lost.filter((partition) => this.ownership.has(partition));
-    this.#salvaged = new Set(owned);
-    if (!await this.reportLastCopies(owned)) return false;
-    const outdated = uncovered.filter((partition) =>
-      this.ownership.has(partition) && hasOtherOwner(this.ownership.ring, this.options.node, partition)
-    );
-    const areSaved = await Promise.all([this.incomplete.markLost(owned), this.outdated.add(outdated)]);
-    return !areSaved.includes(false);
   }
 
   /**
@@ -471,8 +383,13 @@ export class Partitions implements CopyStates {
   }
 
   /** Called when all missing data of a partition was fetched. Marks it as complete when the data is durable. */
-  onBackfilled(loss: Loss): Promise<void> {
-    return this.#afterSync(loss, () => this.incomplete.markComplete(loss.partition, loss.lossId));
+  async onBackfilled(loss: Backfilled): Promise<void> {
+    const { partition, lossId } = loss;
+    if (!this.incomplete.isLatest(partition, lossId) || !await this.damage.judgeBackfill(loss)) return;
+    await this.#afterSync(loss, () => {
+      if (this.incomplete.isLatest(partition, lossId)) this.damage.onRepaired(partition);
+      this.incomplete.markComplete(partition, lossId);
+    });
   }
 
   /**
@@ -492,7 +409,7 @@ export class Partitions implements CopyStates {
       throwIfBug(error);
       return log.warn("a backfilled partition is not durable yet", { partition, error: String(error) });
     }
-    if (!this.records.isClosed && !this.#salvaged?.has(partition)) then();
+    if (!this.records.isClosed && !this.damage.salvaged?.has(partition)) then();
   }
 
   /**
@@ -514,15 +431,15 @@ export class Partitions implements CopyStates {
   /** Accepts an outdated copy as it is. The actor `backfiller` then merges the other owners' copies into it. */
   keep(partition: number): void {
     this.outdated.clear(partition);
-    this.#backfill();
+    this.backfill();
   }
 
   /** Changes the store's run id after a loss of data. This aborts a tombstone collection in progress. */
-  #onLoss(): void {
+  renewRunId(): void {
     this.#runId = this.#newId();
   }
 
-  #backfill(): void {
+  backfill(): void {
     this.context.ref("backfiller").tell("backfill", {});
   }
 

@@ -38,7 +38,7 @@ function removableOf(name: string) {
 /** Open a remover whose engine holds these records. `told` collects its calls to the store. */
 async function open(
   held: Readonly<Record<string, EncodedObject>>,
-  more: Partial<RemoverParts["partitions"]> = {},
+  more: Partial<RemoverParts["partitions"] & RemoverParts["damage"]> = {},
 ) {
   const { engine } = await TestSide.open();
   const { records, removable, trees } = indexOver(engine);
@@ -53,6 +53,9 @@ async function open(
     partitions: {
       positionIn: () => 0,
       mayCollect: () => true,
+      ...more,
+    },
+    damage: {
       onDamaged: (partition) => Promise.resolve(told.push(`partition ${partition} is damaged`) > 0),
       beforeDiscard: () => Promise.resolve(true),
       ...more,

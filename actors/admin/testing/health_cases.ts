@@ -140,6 +140,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
   }],
   [["catching-up"], { uncompared: 3 }],
   [["data-lost", "under-replicated"], { ring: LONE, reach: new Map(), lossMarker: "/data/lost-data" }],
+  [["data-lost"], { reports: new Map([[B, [{ ...NO_VOTE, code: "data-lost" }]]]) }],
   [["under-replicated"], { ring: { ...RING, change: GROWN } }],
   [["damaged"], { damagedFiles: 2 }],
   [["incomplete"], { incomplete: new Set([1, 2]) }],

@@ -48,7 +48,7 @@ import type { NodeId } from "../object/ids.ts";
  * Says how far a node may rely on its data directory, and so which actions are safe. The ring manager, the gossiper,
  * both stores and tombstone collection read this value.
  */
-export interface Trust extends Pick<SavedTrust, "missing" | "lost" | "outdated"> {
+export interface Trust extends Pick<SavedTrust, "missing" | "lost" | "outdated" | "hasDiscarded"> {
   /** Whether the node may vote on the next ring. */
   readonly mayVote: boolean;
   /**
@@ -75,6 +75,8 @@ export interface SavedTrust {
   readonly missing: "nothing" | "last" | "any";
   /** The partitions that have lost records, and so may lack any write regardless of `missing`. */
   readonly lost: readonly number[];
+  /** Whether the store lacks writes for certain, because it was lost or damaged (`last_copy.ts`). Default: false. */
+  readonly hasDiscarded?: boolean;
   /** The partitions that may still hold deleted values. `"all"` means that every partition may. */
   readonly outdated: readonly number[] | "all";
   /**
@@ -152,7 +154,7 @@ export type TrustEvent =
   /** The store reports whether it may lack writes, and which of its partitions may still hold deleted values. */
   | StoreTrust & { readonly kind: "storeChecked" }
   /** The store has updated its list of the partitions that have lost records. */
-  | { readonly kind: "lostWrites"; readonly partitions: readonly number[] }
+  | { readonly kind: "lostWrites"; readonly partitions: readonly number[]; readonly hasDiscarded?: boolean }
   /** The store has backfilled some partitions. `partitions` lists the remaining ones that may still lack any write. */
   | { readonly kind: "partlyBackfilled"; readonly partitions: readonly number[] }
   /** The store has fetched all missing writes from the other owners. */
@@ -201,21 +203,32 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
     case "voteRestored":
       return { ...known, remembersVotes: true };
     case "storeChecked":
-      return { ...known, missing: event.missing, outdated: event.outdated };
-    case "lostWrites":
+      return withDiscarded(
+        { ...known, missing: event.missing, outdated: event.outdated },
+        event.hasDiscarded,
+      );
+    case "lostWrites": {
       // If the saved state already covers this loss, leave it unchanged, so that the store need not wait for a disk
       // write.
-      if (known.missing === "any" || known.lost.join() === event.partitions.join()) return known;
-      return { ...known, lost: event.partitions };
+      const isCovered = known.missing === "any" || known.lost.join() === event.partitions.join();
+      return withDiscarded(isCovered ? known : { ...known, lost: event.partitions }, event.hasDiscarded);
+    }
     case "partlyBackfilled": {
       const missing = known.missing === "any" ? "nothing" : known.missing;
-      return isStoreBehind ? known : { ...known, missing, lost: event.partitions };
+      return isStoreBehind ? known : withDiscarded({ ...known, missing, lost: event.partitions });
     }
     case "backfilled":
-      return isStoreBehind ? known : { ...known, missing: "nothing", lost: FULL_TRUST.lost };
+      return isStoreBehind ? known : withDiscarded({ ...known, missing: "nothing", lost: FULL_TRUST.lost });
     case "outdated":
       return isStoreBehind ? known : { ...known, outdated: event.partitions };
   }
+}
+
+/** Sets `hasDiscarded` if the store has just discarded records, and clears it once no partition is lost any more. */
+function withDiscarded(known: TrustEvidence, isNew = false): TrustEvidence {
+  const { hasDiscarded: before = false, missing, lost } = known;
+  const hasDiscarded = (before || isNew) && (missing === "any" || lost.length > 0);
+  return hasDiscarded === before ? known : { ...known, hasDiscarded };
 }
 
 /**
@@ -248,6 +261,7 @@ export function decideTrust(known: TrustEvidence): Trust {
     missing,
     lost,
     outdated,
+    ...known.hasDiscarded && { hasDiscarded: true },
     isConfirmed,
     knowsCollected,
     isLearningRounds: rounds !== "sure",
@@ -307,7 +321,7 @@ export function asSurvivor(survivors: number): SavedTrust {
 }
 
 /** Which acknowledged writes a store may lack, and which of its partitions may still hold deleted values. */
-export interface StoreTrust extends Pick<SavedTrust, "missing"> {
+export interface StoreTrust extends Pick<SavedTrust, "missing" | "hasDiscarded"> {
   readonly outdated: readonly number[];
 }
 
@@ -327,13 +341,15 @@ export function mayHaveLost({ isDamaged, wasIncomplete, hadStore, isTheSame }: S
 
 export interface FoundStore extends Pick<StoreEvidence, "hadStore" | "isTheSame"> {
   readonly damage: readonly Damage[];
+  /** Whether the node had a store on disk, which is now corrupt, replaced or gone. Default: false. */
+  readonly hasLostRecords?: boolean;
   readonly partitions: readonly number[];
 }
 
 /** Decides how far a node may rely on a store that it has just opened. */
 export function trustInStore(
   before: Pick<Trust, "missing" | "outdated">,
-  { damage, partitions, hadStore, isTheSame }: FoundStore,
+  { damage, partitions, hadStore, isTheSame, hasLostRecords }: FoundStore,
 ): StoreTrust {
   // A truncated record at the end of the log counts as damage too, because it may have been an acknowledged write.
   const isDamaged = damage.some(({ kind }) => kind !== "rebuilt");
@@ -344,6 +360,7 @@ export function trustInStore(
   const doubted = new Set(isCorrupt || before.outdated === "all" ? partitions : before.outdated);
   const outdated = partitions.filter((partition) => doubted.has(partition));
   if (!isLossy) return { missing: "nothing", outdated };
+  if (hasLostRecords) return { missing: "any", outdated, hasDiscarded: true };
   if (isCorrupt || before.missing === "any") return { missing: "any", outdated };
   return { missing: "last", outdated };
 }

@@ -15,6 +15,7 @@ export type Refusal = {
     | "busy"
     | "change-under-way"
     | "cluster-limit"
+    | "data-lost"
     | "disk"
     | "failed"
     | "has-data"

@@ -171,6 +171,7 @@ export async function storeStage(options: StageOptions = {}): Promise<StoreStage
     node: NODE,
     trust,
     reportLoss: () => Promise.resolve(),
+    hasLoss: () => false,
     gcRounds,
     ...(options.space && { space: options.space }),
     ...(options.budget && { budget: options.budget }),

@@ -2,8 +2,12 @@
  * Each file of a single node is removed, emptied, cut in half, or gets a flipped bit. The node must then return all
  * acknowledged values, or refuse to start and leave its store as it was, or report the loss. The one documented
  * exception is a log that has lost its end, because a power failure leaves the same traces.
+ *
+ * In a cluster of two or three, every subset of the members loses its store, or the same record. If a member is left
+ * intact, the cluster must repair the others and report nothing. Otherwise every member must report the loss.
  */
 
+import * as lastCopyModule from "../../../actors/dynamo/recovery/last_copy.ts";
 import * as lostDataModule from "../../../actors/node/lost_data.ts";
 import * as rangeModule from "../../../storage/journal/segment_range.ts";
 import type { EngineName } from "../../../storage/engine/engines.ts";
@@ -11,7 +15,17 @@ import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import { IS_DAY } from "../../day.ts";
 import { parts } from "../helpers/backups.ts";
+import {
+  killAll,
+  listMarked,
+  listReporting,
+  startAll,
+  WARM_MS,
+  withDamagedValue,
+  withoutStore,
+} from "../helpers/lost_copies.ts";
 import {
   type Acknowledged,
   DISK_ENGINES,
@@ -25,7 +39,7 @@ import {
   without,
   withPast,
 } from "../helpers/only_copy.ts";
-import { onStage, type Stage } from "../helpers/stage.ts";
+import { onStage, others, type Stage } from "../helpers/stage.ts";
 
 type Outcome = "intact" | "refused" | "reported" | "lost its end";
 
@@ -166,3 +180,79 @@ function cutPower(engine: EngineName, seed: number, count: number): Promise<void
     assert(acknowledged.size > 20);
   });
 }
+
+// --- clusters --------------------------------------------------------------------------------------------------
+
+/** What a member loses. */
+type Fate = "nothing" | "store" | "record";
+
+/** Lists every way to give each of `count` members one of the `fates`. */
+function combine(count: number, fates: readonly Fate[]): Fate[][] {
+  if (count === 0) return [[]];
+  return combine(count - 1, fates).flatMap((rest) => fates.map((fate) => [...rest, fate]));
+}
+
+/** Starts the members on `files`, checks that they report a loss if and only if reads are wrong, and says which. */
+async function observeCluster(
+  stage: Stage,
+  files: readonly DiskSnapshot[],
+  acknowledged: Acknowledged,
+): Promise<"repaired" | "reported"> {
+  const count = files.length;
+  await startAll(stage, files);
+  await stage.sleep(2_000);
+  await findWrongKeys(stage, acknowledged); // lets the members find the damage
+  await stage.sleep(WARM_MS);
+  const isRight = (await findWrongKeys(stage, acknowledged)).length === 0;
+  const found = [listMarked(stage, count), await listReporting(stage, count)];
+  killAll(stage, count);
+  if (isRight) assertEquals(found, [[], []], "a loss is reported falsely");
+  else assertEquals(found, [others(count), others(count)], "data is lost silently");
+  return isRight ? "repaired" : "reported";
+}
+
+async function sweepCluster(
+  engine: EngineName,
+  nodes: number,
+  fates: readonly Fate[],
+): Promise<Record<"repaired" | "reported", number>> {
+  const counts = { repaired: 0, reported: 0 };
+  await withPast({ engine, nodes }, async (stage, acknowledged) => {
+    const all = killAll(stage, nodes);
+    for (const lost of combine(nodes, fates)) {
+      if (lost.every((fate) => fate === "nothing")) continue;
+      const files = all.map((own, index) => {
+        if (lost[index] === "nothing") return own;
+        return lost[index] === "store" ? withoutStore(own, engine) : withDamagedValue(own, "k1");
+      });
+      const outcome = await observeCluster(stage, files, acknowledged)
+        .catch((cause) => Promise.reject(new Error(`the members lose ${lost}: ${cause.message}`, { cause })));
+      assertEquals(outcome, lost.includes("nothing") ? "repaired" : "reported", `the members lose ${lost}`);
+      counts[outcome]++;
+    }
+  });
+  return counts;
+}
+
+for (const engine of IS_DAY ? ["lsm"] as const : DISK_ENGINES) {
+  for (const nodes of IS_DAY ? [2] : [2, 3]) {
+    Deno.test(`whichever of ${nodes} members lose their store or a record, no loss is silent (${engine})`, async (test) => {
+      const counts = await sweepCluster(engine, nodes, ["nothing", "store", "record"]);
+      await test.step(JSON.stringify(counts), () => {});
+    });
+  }
+}
+
+testWithSubstitutes("planted bug: a backfill never finds a loss; the sweep finds a silent loss", async () => {
+  substitute(lastCopyModule, () => ({ isLostForGood: () => false }));
+  await assertRejects(() => sweepCluster("lsm", 2, ["store"]), Error, "data is lost silently");
+});
+
+testWithSubstitutes(
+  "planted bug: an intact copy counts as partial; the sweep finds a false report",
+  async () => {
+    const conditions = new Map(others(4).map((partition) => [partition, "partial" as const]));
+    substitute(lastCopyModule, () => ({ conditionsOf: () => conditions }));
+    await assertRejects(() => sweepCluster("lsm", 2, ["nothing", "store"]), Error, "reported falsely");
+  },
+);

@@ -3,15 +3,13 @@
  * cluster of one must not start without files that may turn up again. `only_copy_sweep_test.ts` tries every file.
  */
 
-import { run } from "../../../cli/run.ts";
-import { CliWorld } from "../../../cli/testing/world.ts";
-import { Client } from "../../../net/client/client.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import { DiskError } from "../../../storage/env/environment.ts";
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { BACKUP, backUp, lose, parts, putBack } from "../helpers/backups.ts";
+import { denamo, MARKER } from "../helpers/lost_copies.ts";
 import {
   DISK_ENGINES,
   end,
@@ -25,19 +23,8 @@ import {
   writePast,
 } from "../helpers/only_copy.ts";
 import { onStage, type Stage, statusOf } from "../helpers/stage.ts";
-// The commands load these modules when they run, and a simulation cannot wait for that.
-import "../../../actors/node/offline/cluster_backup.ts";
-import "../../../actors/node/offline/download.ts";
 
-const MARKER = "data/lost-data";
 const LOSS = ["data-lost", "under-replicated"];
-
-async function denamo({ world }: Stage, line: string) {
-  const environment = world.environment(NODE);
-  const cli = new CliWorld({ environment });
-  cli.connect = () => Client.connect(`${NODE}.invalid:3001`, { environment, discover: false });
-  return { code: await run(line.split(" "), cli), output: cli.stdout + cli.stderr };
-}
 
 /** Flips a bit in a current value of the stopped first node, in a table or in a segment. Returns the file's path. */
 function damageValue({ world }: Stage, suffix: ".sst" | ".seg"): string {
@@ -193,7 +180,8 @@ for (const engine of DISK_ENGINES) {
       await stage.sleep(30_000);
       assertEquals((await statusOf(stage, 0)).members, 2);
       assert((await findWrongKeys(stage, acknowledged)).length > 0);
-      assertEquals(await problemsOf(stage), LOSS);
+      // The second member has a marker too, because it has copied a partition of which no intact copy is left.
+      assertEquals(await problemsOf(stage), ["data-lost", ...LOSS]);
     }));
 
   Deno.test(`a member whose other owner is gone reports the records that it discards (${engine})`, () =>

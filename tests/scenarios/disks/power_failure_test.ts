@@ -18,6 +18,7 @@ import {
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import { answerOf, nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../helpers/stage.ts";
+import { listMarked } from "../helpers/lost_copies.ts";
 import { isAtRest } from "../helpers/membership_under_load.ts";
 
 const POWER_CUTS = Number(Deno.env.get("POWER_CUTS") ?? 3);
@@ -129,11 +130,12 @@ async function cutAmidWrites(seed: number): Promise<boolean> {
     await (await startAndRead(stage, [down], acknowledged)).close();
     await untilComplete(stage, others(3));
     assertEquals(await client.increment("count"), next + 1);
+    assertEquals(listMarked(stage, 3), [], "a loss is reported");
   });
   return isTorn;
 }
 
-Deno.test("after a power cut amid writes, two nodes of three serve within 10 s, and nothing acknowledged is lost", async () => {
+Deno.test("after a power cut amid writes, two nodes of three serve within 10 s, and nothing is lost or reported as lost", async () => {
   let torn = 0;
   // Further seeds follow if a change of timing has left the few default ones without a torn tail.
   for (let seed = 1; seed <= POWER_CUTS || torn === 0 && seed <= 20; seed++) {

@@ -15,6 +15,7 @@ import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "./s
 import { Machines } from "./multi_node_machines.ts";
 import { onStageWithPast } from "../../sim/aged_cluster.ts";
 import { addressOf, recoverAll, shareReports, type } from "./operator.ts";
+import { listMarked } from "./lost_copies.ts";
 
 export const KEYS = Array.from({ length: 40 }, (_, index) => `key${index}`);
 const ONE_COPY = { quorum: { n: 1, r: 1, w: 1 } };
@@ -150,6 +151,7 @@ export function recoverTwoCopiesOnOneMachine(): Promise<void> {
     await machines.untilAtRest(2);
     assertEquals(await findKeys(stage), expected);
     assertMatch(movesInWords(moves!), /^finishing moves/);
+    assertEquals(listMarked(stage, 4), [], "a loss that the operator has confirmed is reported");
   });
 }
 
