@@ -1,5 +1,5 @@
 /**
- * Sends a member that is back the current objects of the keys that it has missed
+ * Sends a member that responds the current objects of the keys that it has missed
  * (`actors/dynamo/recovery/missed_keys.ts`), with the messages of an exchange. A key stays listed until the member has
  * merged its object, so an interrupted delivery continues later. A key that is gone or unreadable is dropped.
  */

@@ -1,6 +1,6 @@
 /** Switches anti-entropy off, so that the differences between replicas stay visible. */
 
-import { WriteQuorum } from "../../../actors/dynamo/quorum/write_quorum.ts";
+import { MissedKeys } from "../../../actors/dynamo/recovery/missed_keys.ts";
 import { AntiEntropy } from "../../../actors/repair/anti_entropy.ts";
 import { replaceMethod } from "./methods.ts";
 
@@ -10,5 +10,5 @@ import { replaceMethod } from "./methods.ts";
  */
 export function stopAntiEntropy({ sendsMissedKeys = false } = {}): void {
   replaceMethod(AntiEntropy.prototype, "pairs", () => () => []);
-  if (!sendsMissedKeys) replaceMethod(WriteQuorum.prototype, "skipped", () => () => []);
+  if (!sendsMissedKeys) replaceMethod(MissedKeys.prototype, "add", () => () => {});
 }

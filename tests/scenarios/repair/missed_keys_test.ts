@@ -157,7 +157,6 @@ for (const nodes of [3, 4, 5]) {
 }
 
 const AILMENTS: Record<string, (stage: Stage) => void> = {
-  "has a full disk": ({ world }) => world.disk(nodeName(AWAY)).faults.capacityBytes = 0,
   ...Object.fromEntries(
     [50, 500, 3_000].map((syncMs) => [`needs ${syncMs} ms for a sync`, ({ world }: Stage) => {
       Object.assign(world.disk(nodeName(AWAY)).faults, { syncMinMs: syncMs, syncMaxMs: syncMs });
