@@ -15,10 +15,10 @@ import type { ClusterClock } from "../dynamo/gossip/cluster_clock.ts";
 import { type LivenessChange, Membership, untilNextRoundMs } from "../dynamo/gossip/membership.ts";
 import { decodeGossip, encodeGossip } from "../dynamo/gossip/gossip_codec.ts";
 import type { GossiperProtocol } from "../messages/gossiper_protocol.ts";
-import { type Gossip, isBehind } from "../dynamo/gossip/rumour.ts";
+import { type Gossip, isBehind, type Rumour } from "../dynamo/gossip/rumour.ts";
 import type { TrustView } from "../dynamo/recovery/trust.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
-import { isSamePriority, type LeaderPriority } from "../dynamo/gossip/leader_priority.ts";
+import { isSamePriority, type LeaderPriority, withLastDistance } from "../dynamo/gossip/leader_priority.ts";
 import type { PeerView } from "../calls/peer_view.ts";
 import { LEADERSHIP_TRANSFER_MS } from "../calls/timeouts.ts";
 import { publish } from "../messages/subscribers.ts";
@@ -149,7 +149,7 @@ class Gossiper {
     await onHeard({ from, gcRounds, addresses, starts });
     if (gossip === null) return;
     const { answer, changes } = this.membership.onGossip(from, gossip, this.#now());
-    for (const { node } of gossip.rumours) if (node !== this.options.node) this.#publishLeaderPriority(node);
+    for (const rumour of gossip.rumours) this.#publishLeaderPriority(rumour);
     if (answer !== null) this.#send(from, answer);
     this.#publish(changes);
     this.#compareRings(from, gossip);
@@ -186,11 +186,15 @@ class Gossiper {
 
   /**
    * Publishes a member's leader priority if it differs from the one in the peer table. Comparing with that table lets
-   * the next gossip message repair an update that was lost in an actor crash.
+   * the next gossip message repair an update that was lost in an actor crash. About this node itself, a rumour can
+   * only tell the distance that it had before a restart.
    */
-  #publishLeaderPriority(node: NodeId): void {
+  #publishLeaderPriority(rumour: Rumour): void {
+    const { node } = rumour;
     const believed = this.options.peers.leaderPriorityOf(node);
-    const { demotionReason, distanceMs } = this.membership.leaderPriorityOf(node);
+    const { demotionReason, distanceMs } = node === this.options.node
+      ? withLastDistance(believed, rumour)
+      : this.membership.leaderPriorityOf(node);
     const priority = { demotionReason, distanceMs };
     if (!isSamePriority(priority, believed)) {
       publish(this.context, "leaderPriority", { node, priority });

@@ -15,6 +15,9 @@
  *    leaders have completed. Only then does the node take terms.
  *  - A new ring may give any member a higher priority. So a node that needs a term just after a new ring asks the
  *    others in the same way. Each first waits for that ring, because it would otherwise keep choosing the old leaders.
+ *  - A member's new distance moves the median, and so may reorder two other owners. A node that needs a term just after
+ *    such news therefore passes the news on, and waits for the replies as if its own priority had risen. A restart
+ *    causes no such news, because the member keeps its last distance until it has measured it again.
  *
  * All waits time out after `LEADERSHIP_TRANSFER_MS`, or twice that for the replies to an announcement. Safety
  * does not depend on any of them. A store's throttle can delay a batch for longer than that, so the batches

@@ -1,22 +1,31 @@
-/** Makes a new leader wait for the previous leaders after a ring change. `leadership_transfer.ts` explains why. */
+/**
+ * Makes a new leader wait for the previous leaders after a ring change, or after another member has announced a new
+ * distance. `leadership_transfer.ts` explains why.
+ */
 
-import type { NodeId } from "../../dynamo/object/ids.ts";
 import { LEADERSHIP_TRANSFER_MS } from "../../calls/timeouts.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, type Procedure, until } from "../common/operation.ts";
 
 export class RingChangeBarrier {
   /**
-   * The leadership transfer of the newest ring. `awaited` contains the members that have not yet answered the
-   * `settle` request.
+   * The leadership transfer of the newest ring or distance. `awaited` contains the requests that have not been answered
+   * yet.
    */
-  #newest: { readonly deadline: number; awaited?: Set<NodeId> } = { deadline: -Infinity };
+  #newest: { readonly deadline: number; awaited?: Set<Promise<unknown>> } = { deadline: -Infinity };
+  /** Until this time, other members may not have heard of the newest distance. */
+  #distanceIsNewUntil = -Infinity;
 
   constructor(readonly messenger: Messenger, readonly operations: Operations) {}
 
   onRing(): void {
     this.#newest = { deadline: this.messenger.now() + LEADERSHIP_TRANSFER_MS };
     this.operations.recheck();
+  }
+
+  onDistance(): void {
+    this.#distanceIsNewUntil = this.messenger.now() + LEADERSHIP_TRANSFER_MS;
+    this.#newest = { deadline: this.#distanceIsNewUntil };
   }
 
   /** Waits until this node has the ring of `epoch`, or a later one. */
@@ -39,15 +48,25 @@ export class RingChangeBarrier {
     yield* until(() => awaited.size === 0, deadline);
   }
 
-  #askToSettle(): Set<NodeId> {
-    const { messenger, messenger: { self, ring: { epoch }, context } } = this;
-    const awaited = new Set([self, ...messenger.answeringPeers()]);
-    for (const id of awaited) {
-      messenger.to(id).coordinator.ask("settle", { node: self, epoch }, { timeoutMs: LEADERSHIP_TRANSFER_MS })
-        .catch(() => false).then(() => {
-          awaited.delete(id);
-          if (awaited.size === 0) context.self.tell("recheck", {});
-        });
+  #askToSettle(): Set<Promise<unknown>> {
+    const { messenger, messenger: { self, peers, ring: { epoch }, context } } = this;
+    const members = messenger.answeringPeers();
+    const timeout = { timeoutMs: LEADERSHIP_TRANSFER_MS };
+    const awaited = new Set<Promise<unknown>>(
+      [self, ...members].map((id) =>
+        messenger.to(id).coordinator.ask("settle", { node: self, epoch }, timeout)
+      ),
+    );
+    if (messenger.now() < this.#distanceIsNewUntil) {
+      // An announcement also carries the other members' priorities, and each member settles after it has heard them.
+      const announcement = { priority: peers.leaderPriorityOf(self), members };
+      awaited.add(context.ref("gossiper").ask("announce", announcement, timeout));
+    }
+    for (const request of awaited) {
+      request.catch(() => false).then(() => {
+        awaited.delete(request);
+        if (awaited.size === 0) context.self.tell("recheck", {});
+      });
     }
     return awaited;
   }

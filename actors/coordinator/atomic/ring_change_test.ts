@@ -58,3 +58,14 @@ Deno.test("leadership transfer: if the old leader declines with a newer ring, th
   assertEquals(events, ["to a1", "to c3"]);
   await system.stop();
 });
+
+Deno.test("leadership transfer: after a member's new distance, a new leader passes the news on before it takes a term", async () => {
+  const { apply, ref, events, answers, clock, system } = await leaderStage(A);
+  ref.tell("leaderPriority", { node: B, priority: { distanceMs: 90 } });
+  void apply(1);
+  await clock.advance(100);
+  assertEquals([events.includes("announce well"), answers], [true, []]);
+  await clock.advance(LEADERSHIP_TRANSFER_MS);
+  assertEquals(answers, ["1"]);
+  await system.stop();
+});

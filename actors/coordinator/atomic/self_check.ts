@@ -68,6 +68,12 @@ export class SelfCheck {
     }
   }
 
+  /** Continues with the distance that this node had before its restart, until it has had time to measure it again. */
+  resumeDistance(distanceMs: number): void {
+    this.#distanceMs = distanceMs;
+    this.#distanceUntil = this.options.peers.clock.now() + RECOVERY_MS;
+  }
+
   /** Called when a call begins. */
   onActive(nowMs: number): void {
     this.#maxGapMs = Math.max(this.#maxGapMs, nowMs - this.#activeAt);

@@ -95,3 +95,9 @@ Deno.test("self check: a saturated or busy node does not take the waiting of its
   });
   assertEquals(changes, [[], [], [140]]);
 });
+
+Deno.test("self check: the distance from before a restart holds until the node has been nearer for a while", () => {
+  const { check, run } = begin();
+  check.resumeDistance(90);
+  assertEquals([run(RECOVERY_MS / 2), run(RECOVERY_MS)], [[90], ["well"]]);
+});

@@ -51,8 +51,9 @@ export const leaderPriorityFields = {
 
 /**
  * An owner counts as far away, and ranks lower as a leader, if its `distanceMs` exceeds twice the owners' median plus
- * this margin. The nearest owner is not used as the baseline, because it reports no distance right after a restart. Its
- * restart could then move leadership between two other owners, neither of which expects a transfer.
+ * this margin. So one owner's new distance can move leadership between two others
+ * (`actors/coordinator/atomic/leadership_transfer.ts`). All releases must rank alike, or they would choose different
+ * leaders during an upgrade.
  */
 export const FAR_MS = 30;
 
@@ -97,6 +98,19 @@ export function isWorse(a: LeaderPriority, b: LeaderPriority): boolean {
 
 export function isSamePriority(a: LeaderPriority, b: LeaderPriority): boolean {
   return !isWorse(a, b) && !isWorse(b, a);
+}
+
+/**
+ * A member that has just restarted has not measured its distance yet, and announces none. It is still as far away as it
+ * was, so it keeps its `last` distance. Otherwise each restart would move the median, and move it back a second later.
+ */
+export function withLastDistance<T extends LeaderPriority>(announced: T, last: LeaderPriority): T {
+  if (!isUnmeasured(announced) || last.distanceMs === undefined) return announced;
+  return { ...announced, distanceMs: last.distanceMs };
+}
+
+function isUnmeasured({ demotionReason, distanceMs }: LeaderPriority): boolean {
+  return demotionReason === "starting" && distanceMs === undefined;
 }
 
 function weightOf({ demotionReason }: LeaderPriority): number {

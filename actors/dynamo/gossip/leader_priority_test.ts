@@ -21,7 +21,7 @@ Deno.test("leaders: an owner is far only beyond twice the median distance, plus 
   assertEquals(rank({ distanceMs: 71 }, { distanceMs: 20 }, { distanceMs: 20 }), [1, 2, 0]);
 });
 
-Deno.test("leaders: the restart of the nearest owner does not reorder the other two", () => {
+Deno.test("leaders: the demotion or distance of the nearest owner does not reorder the other two", () => {
   for (const third of [{ distanceMs: 22 }, { distanceMs: 22, demotionReason: "stopping" }, {}] as const) {
     assertEquals(rank({ distanceMs: 32 }, { distanceMs: 24 }, third), [0, 1, 2]);
   }

@@ -280,3 +280,14 @@ Deno.test("membership: if a member refutes a suspicion and is suspected again, t
   view.onGossip(id(2), saying(suspected(2)), 15 * ROUND_MS); // this node did not hear the refutation in between
   assertEquals(downAt(range(16, 60)), 15 + 23);
 });
+
+Deno.test("membership: a restarted member keeps its distance while it is starting, and is told that distance", () => {
+  const view = membership(0, 3);
+  view.onGossip(id(1), saying(rumour(1, { distanceMs: 90 })), 1);
+  const starting = rumour(1, { startNumber: 2, demotionReason: "starting" });
+  const { answer } = view.onGossip(id(1), { ...saying(starting), isAnswer: false }, 2);
+  assertEquals(view.leaderPriorityOf(id(1)).distanceMs, 90);
+  assertEquals(answer!.rumours.find(({ node }) => node === id(1)), { ...starting, distanceMs: 90 });
+  view.onGossip(id(1), saying(rumour(1, { startNumber: 2, heartbeat: 2 })), 3);
+  assertEquals(view.leaderPriorityOf(id(1)).distanceMs, undefined);
+});
