@@ -6,13 +6,13 @@
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import type { Client } from "../../../net/client/client.ts";
+import type { NodeInternals } from "../../../net/server/node.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { WriteThrottle } from "../../../storage/engine/throttle.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import type { ClusterInternals } from "../../sim/small_nodes.ts";
 import { nodeName, onStage, others, replicasOf, type Stage, statusOf } from "../helpers/stage.ts";
 
 const WRITES: Record<string, (client: Client, key: string) => Promise<unknown>> = {
@@ -37,7 +37,7 @@ interface RefusingStage extends Stage {
   readonly backlog: Backlog;
 }
 
-function throttledBy(backlog: Backlog): ClusterInternals {
+function throttledBy(backlog: Backlog): NodeInternals {
   return {
     async openEngine(name, options, store) {
       const engine = await openEngine(name, options);
