@@ -106,8 +106,12 @@ export async function copyFiles(
   const total = Math.max(1, files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0));
   let done = 0;
   const slice = new Uint8Array(SLICE_BYTES);
-  for (const { path } of files) {
+  for (const { path, sizeBytes } of files) {
     await makeDurableDirectory(disk, dirname(`${to}/${path}`));
+    if (sizeBytes === 0) {
+      await writeFile(disk, `${to}/${path}`, () => {}); // the source may lack its empty files
+      continue;
+    }
     using source = disk.open(`${from}/${path}`);
     await writeFile(disk, `${to}/${path}`, async (target) => {
       for (let at = 0;;) {

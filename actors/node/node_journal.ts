@@ -79,7 +79,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     throw new EngineError("corrupt", detail);
   };
   const journal = await openJournal(
-    { ...options, sync: "always", lossRecord },
+    { ...options, sync: "always", lossRecord, supersedes: isRewriteOf },
     (record) => replay(metadata, record),
   );
   try {
@@ -283,6 +283,25 @@ export class NodeJournal implements AsyncDisposable {
     await this.#rewriting;
     await this.journal.close();
   }
+}
+
+/**
+ * Whether the segment with the records `newer` is a complete rewrite of the journal to which `older` belonged. A
+ * rewrite has all values once the first of them is repeated, and it remembers the starts that the older segment has.
+ */
+function isRewriteOf(newer: Iterable<JournalRecord>, older: Iterable<JournalRecord>): boolean {
+  const rewritten = new Map<string, Uint8Array>();
+  let identities = 0;
+  for (const record of newer) {
+    replay(rewritten, record);
+    if (rewritten.delete(IDENTITY)) identities++;
+  }
+  const replaced = new Map<string, Uint8Array>();
+  for (const record of older) replay(replaced, record);
+  const [lastBoot] = decodeBoots(replaced.get(BOOTS));
+  const knowsLastBoot = lastBoot === undefined || decodeBoots(rewritten.get(BOOTS)).includes(lastBoot);
+  const hasAllNames = replaced.keys().every((name) => name === IDENTITY || rewritten.has(name));
+  return identities >= COPIES && hasAllNames && knowsLastBoot;
 }
 
 function replay(metadata: Map<string, Uint8Array>, { type, payload }: JournalRecord): boolean {

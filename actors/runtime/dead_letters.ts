@@ -13,13 +13,15 @@ type DeadLetterReason = "no-actor" | "no-handler" | "crashed" | "stale";
 /** Counts the dead letters of one actor system: the messages that no actor handled. */
 export class DeadLetters {
   count = 0;
+  /** Set until the system has started. If the start fails, dead letters would only distract from the cause. */
+  isSilent = false;
 
   constructor(readonly log: Log) {}
 
   /** Count a message that was not handled. Logs only the 1st, 2nd, 4th, 8th and so on of these messages. */
   add(to: Address, kind: string, reason: DeadLetterReason): void {
     this.count++;
-    if (Number.isInteger(Math.log2(this.count))) {
+    if (!this.isSilent && Number.isInteger(Math.log2(this.count))) {
       this.log.warn("dead letter", { to: to.actor, node: to.node, kind, reason, total: this.count });
     }
   }

@@ -139,8 +139,10 @@ export class ActorSystem<D extends Directory = Directory> {
   async start(root: SupervisorSpec<D>): Promise<void> {
     if (this.#root !== undefined || this.#ending) throw new Error("this actor system was already started");
     this.#root = this.#supervisor(root as SupervisorSpec);
+    this.#host.deadLetters.isSilent = true;
     try {
       await this.#root.start((error) => void this.#terminate(errorMessage(error)));
+      this.#host.deadLetters.isSilent = false;
     } catch (error) {
       await this.#terminate(`could not start: ${errorMessage(error)}`);
       throw error;

@@ -77,6 +77,10 @@ const URGENT_MS = 60_000;
  */
 export type RecordEffect = "value" | "delete" | "rewrite" | "removal";
 
+export function reservePath(directory: string): string {
+  return `${directory}/${NAME}`;
+}
+
 export class Reserve {
   readonly #path: string;
   /** The size of the file that reserves disk space. Null until the disk was checked for a file from a previous run. */
@@ -120,7 +124,7 @@ export class Reserve {
     readonly directory: string,
     readonly fullBytes: number,
   ) {
-    this.#path = `${directory}/${NAME}`;
+    this.#path = reservePath(directory);
   }
 
   get keptBytes(): number {

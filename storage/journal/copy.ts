@@ -14,7 +14,7 @@
 import { type Disk, DiskError, type DiskFile } from "../env/environment.ts";
 import { sleep } from "../env/sleep.ts";
 import { EngineError } from "../engine/engine.ts";
-import { makeDurableDirectory, writeAll } from "../engine/files.ts";
+import { makeDurableDirectory, writeAll, writeMarker } from "../engine/files.ts";
 import { BY_REFERENCE_BYTES, RecordBuffer } from "./batch.ts";
 import { END_RECORD, newSegment, SEGMENT_HEADER_BYTES } from "./format.ts";
 import type { JournalOptions, LossRecord, SegmentIdentity } from "./options.ts";
@@ -41,7 +41,7 @@ export async function makeCopy(disk: Disk, directory: string, fill: () => Promis
   const mark = `${directory}/${MARK}`;
   try {
     await makeDurableDirectory(disk, directory);
-    disk.open(mark, { write: true, create: true }).close();
+    writeMarker(disk, mark, "This copy is not finished.");
     await disk.syncDirectory(directory);
     await fill();
     await disk.syncDirectory(directory);
@@ -127,7 +127,7 @@ export async function copyRecords(
   to: OpenSegment,
   last: LossRecord | null,
   background?: InBackground,
-): Promise<{ readonly scan: Scan; readonly sizeBytes: number }> {
+): Promise<{ readonly scan: Scan; readonly recordsEnd: number; readonly sizeBytes: number }> {
   let buffer = new RecordBuffer(to.seed, SEGMENT_HEADER_BYTES);
   const flush = () => {
     const end = writeAll(to.file, buffer.chunks(), buffer.start);
@@ -149,5 +149,5 @@ export async function copyRecords(
   if (copy.digest !== digest || copy.endedAt !== endedAt || copy.damage.length > 0) {
     throw new DiskError("io", to.file.path, "the copy differs from the original: the disk is not reliable");
   }
-  return { scan, sizeBytes: buffer.end };
+  return { scan, recordsEnd: endedAt, sizeBytes: buffer.end };
 }

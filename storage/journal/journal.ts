@@ -297,10 +297,19 @@ export class Journal extends Writer {
    * are durable, `onDurable` runs before the lock is released.
    */
   override close(onDurable?: () => Promise<void>): Promise<void> {
-    this.#closing ??= super.close().then(onDurable).finally(async () => {
+    this.#closing ??= this.#close(onDurable);
+    return this.#closing;
+  }
+
+  async #close(onDurable?: () => Promise<void>): Promise<void> {
+    try {
+      await super.close();
+      await onDurable?.();
+    } finally {
       await this.#removing;
       this.#lock.release();
-    });
-    return this.#closing;
+    }
+    const { number: last, seed } = this.written;
+    this.#options.onClosed?.({ first: this.oldest, last, seed, recordsEnd: this.recordsEnd });
   }
 }

@@ -17,12 +17,12 @@
 
 import type { Disk, DiskFile } from "../env/environment.ts";
 import { type Damage, EngineError, isDamage } from "../engine/engine.ts";
-import { checkFormat, keepDamaged, missingFile, wasDamaged } from "../engine/files.ts";
+import { checkFormat, keepDamaged, tryRemove, wasDamaged } from "../engine/files.ts";
 import { copyRecords } from "./copy.ts";
+import { requireSegments } from "./current_segments.ts";
 import { FORMAT_VERSION, newSegment, SEGMENT_HEADER_BYTES, type SegmentHeader } from "./format.ts";
 import type { JournalOptions, LossRecord, Replay, SegmentIdentity } from "./options.ts";
-import { readRange } from "./segment_range.ts";
-import { createSegment, endsAt, listSegments, readHeader, scanSegment, segmentPath } from "./segments.ts";
+import { createSegment, endsAt, readHeader, scanSegment, segmentPath } from "./segments.ts";
 import type { Continuation } from "./writer.ts";
 
 export interface Recovered {
@@ -34,11 +34,7 @@ export interface Recovered {
 
 export async function recover(options: JournalOptions, replay: Replay): Promise<Recovered> {
   const { disk, directory } = options;
-  const { numbers, late, obsoleteFiles } = requireSegments(disk, directory, options.companion);
-  for (const number of late) {
-    const path = segmentPath(directory, number);
-    options.log.warn("this segment is older than the log, so it is kept but not read", { path });
-  }
+  const { numbers, stale, obsoleteFiles } = requireSegments(options);
   const files = checkFiles(disk, directory, numbers);
   let records = 0;
   const counted: Replay = (record) => replay(record) && ++records > 0;
@@ -49,6 +45,7 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   const isEmptied = records === 0 && unread.size === 0 && (numbers.at(-1) ?? 1) > 1;
   const damage = segments.flatMap((segment) => segment.damage)
     .map((damage): Damage => isEmptied ? { ...damage, kind: "corrupt" } : damage);
+  damage.push(...findLostSegments(options, numbers));
   const loss = askOwner(options, damage.find(isCorrupt));
   for (const path of obsoleteFiles) disk.remove(path);
   for (const { number } of files) {
@@ -75,11 +72,33 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
     }
     // The previous process may have created or removed files without syncing the directory.
     await disk.syncDirectory(directory);
+    for (const number of stale) await removeStale(options, number);
     return { complete, unread, damage, continuation };
   } catch (error) {
     continuation.file.close();
     throw error;
   }
+}
+
+/** Reports the segments that the log had when it was closed, if an older copy of the log has taken its place. */
+function findLostSegments({ directory, closedAt }: JournalOptions, numbers: readonly number[]): Damage[] {
+  if (closedAt === undefined || (numbers.at(-1) ?? 0) >= closedAt.last) return [];
+  const detail = "the log ends before this segment, which it had at the last clean stop";
+  return [{ kind: "corrupt", path: segmentPath(directory, closedAt.last), offset: 0, detail }];
+}
+
+/** Removes a stale segment, unless it was once damaged: an operator may have put back the only intact copy. */
+async function removeStale(
+  { disk, directory, companion, log }: JournalOptions,
+  number: number,
+): Promise<void> {
+  const path = segmentPath(directory, number);
+  if (wasDamaged(disk, path)) {
+    log.warn("this segment is older than the log, so it is kept but not read", { path });
+    return;
+  }
+  await tryRemove(disk, path);
+  if (companion) await tryRemove(disk, segmentPath(directory, number, companion));
 }
 
 /**
@@ -115,31 +134,6 @@ interface SegmentFile {
   expectedBytes: number | null;
 }
 
-/**
- * Lists the segments of a journal, and changes nothing. A segment that was put back after the journal had removed its
- * successor is listed as `late` instead. Replaying it without the segments in between could bring deleted keys back.
- *
- * @throws {EngineError} `corrupt` if a segment is missing
- */
-export function requireSegments(
-  disk: Disk,
-  directory: string,
-  companion?: string,
-): { numbers: number[]; late: number[]; obsoleteFiles: string[] } {
-  const { numbers, taken, obsoleteFiles } = listSegments(disk, directory, companion);
-  const present = new Set(numbers);
-  const range = readRange(disk, directory);
-  const known = [...numbers, ...taken, ...range];
-  const last = Math.max(...known);
-  let first = Math.min(...range.length > 0 ? range : known);
-  while (present.has(first - 1)) first--;
-  for (let number = first; number <= last; number++) {
-    if (!present.has(number)) throw missingFile(segmentPath(directory, number));
-  }
-  const late = numbers.filter((number) => number < first);
-  return { numbers: numbers.slice(late.length), late, obsoleteFiles };
-}
-
 /** Checks the headers of all segments. @throws {EngineError} if one has a format that this release cannot read */
 function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): SegmentFile[] {
   const files: SegmentFile[] = [];
@@ -172,7 +166,7 @@ interface Inspected {
 
 /** Read a segment and replay its records. This changes no file. */
 async function inspect(
-  { disk, knownEnd, gapRepair }: JournalOptions,
+  { disk, knownEnd, gapRepair, closedAt }: JournalOptions,
   segment: SegmentFile,
   isNewest: boolean,
   replay: Replay,
@@ -198,11 +192,16 @@ async function inspect(
     if (replay({ type, payload, segment: number })) return;
     undecodable.push({ kind: "corrupt", path, offset, detail: "the record cannot be decoded" });
   };
-  const { damage: found, endedAt, digest } = await scanSegment(file, seed, sizeBytes, onRecord);
+  const { damage: found, endedAt, recordsEnd, digest } = await scanSegment(file, seed, sizeBytes, onRecord);
+  // No crash can have torn the records that the segment had when the journal was closed.
+  const closedEnd = closedAt?.last === number && closedAt.seed === seed ? closedAt.recordsEnd : 0;
   // No data is lost, but report the damaged header copy now: recovery may rewrite the file and so hide the damage.
   if (isNewest && !header.isIntact) report("rebuilt", 0, "one of two copies of the header is damaged");
   for (const { offset, detail, isTorn } of found) {
-    report(isNewest && isTorn ? "torn-tail" : "corrupt", offset, detail);
+    report(isNewest && isTorn && offset >= closedEnd ? "torn-tail" : "corrupt", offset, detail);
+  }
+  if (recordsEnd < closedEnd && !damage.some(isCorrupt)) {
+    report("corrupt", recordsEnd, `its records ended at offset ${closedEnd} at the last clean stop`);
   }
   if (!hasItsSize && damage.length === 0) {
     report("corrupt", sizeBytes, `it had ${expectedBytes} bytes when the next segment was created`);
@@ -228,12 +227,12 @@ async function beginAfter(
   loss: LossRecord | null,
 ): Promise<Continuation> {
   const segment = newSegment((previous?.number ?? 0) + 1, random.bytes(8), previous?.sizeBytes ?? null);
-  let sizeBytes = SEGMENT_HEADER_BYTES;
+  let copied = { recordsEnd: SEGMENT_HEADER_BYTES, sizeBytes: SEGMENT_HEADER_BYTES };
   const file = await createSegment(disk, directory, segment, async (file) => {
     const empty = { ...segment, file, sizeBytes: 0 };
-    if (loss !== null) sizeBytes = (await copyRecords(empty, empty, loss)).sizeBytes;
+    if (loss !== null) copied = await copyRecords(empty, empty, loss);
   });
-  return { file, segment: { ...segment, sizeBytes } };
+  return { file, segment: { ...segment, sizeBytes: copied.sizeBytes }, recordsEnd: copied.recordsEnd };
 }
 
 /**
@@ -259,7 +258,7 @@ async function continueWith(
     file.close();
     throw error;
   }
-  return { file, segment: { number, seed: header.seed, sizeBytes: endedAt } };
+  return { file, segment: { number, seed: header.seed, sizeBytes: endedAt }, recordsEnd: endedAt };
 }
 
 /** Replace a segment by a copy of its intact records. Also append `loss`, a record that notes lost data, if given. */
@@ -270,12 +269,12 @@ async function salvage(
 ): Promise<Continuation> {
   if (damage.some(isCorrupt)) keepDamaged(disk, path);
   const segment = newSegment(number, random.bytes(8), header?.previousBytes ?? null);
-  let copiedBytes = 0;
+  let copied = { recordsEnd: 0, sizeBytes: 0 };
   const fill = async (copy: DiskFile) => {
     using old = disk.open(path); // Windows may refuse to replace a file that is still open
     const from = { file: old, digest, seed: header?.seed ?? 0, sizeBytes: header ? sizeBytes : 0 };
-    copiedBytes = (await copyRecords(from, { ...segment, file: copy }, loss)).sizeBytes;
+    copied = await copyRecords(from, { ...segment, file: copy }, loss);
   };
   const file = await createSegment(disk, directory, segment, fill);
-  return { file, segment: { ...segment, sizeBytes: copiedBytes } };
+  return { file, segment: { ...segment, sizeBytes: copied.sizeBytes }, recordsEnd: copied.recordsEnd };
 }

@@ -6,6 +6,7 @@
 
 import type { Environment } from "../env/environment.ts";
 import type { SyncPolicy } from "../engine/engine.ts";
+import type { SegmentRange } from "./segment_range.ts";
 
 export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "random" | "log"> {
   readonly directory: string;
@@ -14,6 +15,17 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
   readonly segmentBytes?: number;
   /** Whether to record which segments exist, so that a missing oldest or newest one is noticed (`segment_range.ts`). */
   readonly recordsRange?: boolean;
+  /**
+   * For journals without a range. Returns whether the segment with the records `newer` has the owner's whole state, and
+   * continues the segment with the records `older`. If so, all segments before it are stale (`current_segments.ts`).
+   */
+  readonly supersedes?: (newer: Iterable<JournalRecord>, older: Iterable<JournalRecord>) => boolean;
+  /** The first segment that the owner needs. If no range is recorded, the segments before it are stale. */
+  readonly neededFrom?: number;
+  /** Called when the journal has been closed and all its records are durable. */
+  readonly onClosed?: (end: LogEnd) => void;
+  /** What `onClosed` has reported earlier. If the journal now ends before this position, it has lost data. */
+  readonly closedAt?: LogEnd;
   /** Called after all records were replayed, before any segment is changed. If it throws, the journal is not opened. */
   readonly onReplayed?: () => void;
   /**
@@ -48,6 +60,14 @@ export interface SegmentIdentity {
   readonly number: number;
   readonly seed: number;
   readonly sizeBytes: number;
+}
+
+/** The segments of a closed journal, and the position of its end. */
+export interface LogEnd extends SegmentRange {
+  /** The seed of the last segment. A later process may rewrite the segment, which changes its seed and its offsets. */
+  readonly seed: number;
+  /** The offset at which the records of the last segment end, without the `END_RECORD` markers behind them. */
+  readonly recordsEnd: number;
 }
 
 export interface LossRecord {

@@ -19,15 +19,28 @@ export function isRangeFile(path: string): boolean {
   return NAME.test(path);
 }
 
-/** Returns the numbers of the first and the last segment that must exist. Empty if no range is recorded. */
-export function readRange(disk: Disk, directory: string): number[] {
-  return disk.list(directory).flatMap((name) => NAME.exec(name)?.slice(1).map(Number) ?? []);
+/** The numbers of the first and the last segment that must exist. */
+export interface SegmentRange {
+  readonly first: number;
+  readonly last: number;
+}
+
+export function rangePath(directory: string, { first, last }: SegmentRange): string {
+  return `${directory}/segments-${first}-${last}`;
+}
+
+/** Returns the recorded ranges, the highest last. There are several if the directory was copied over an older copy. */
+export function readRanges(disk: Disk, directory: string): SegmentRange[] {
+  return disk.list(directory).flatMap((name) => {
+    const match = NAME.exec(name);
+    return match === null ? [] : [{ first: Number(match[1]), last: Number(match[2]) }];
+  }).sort((a, b) => a.last - b.last || a.first - b.first);
 }
 
 /** Records the range. It is durable once the caller has synced the directory. @throws {DiskError} */
 export function writeRange(disk: Disk, directory: string, first: number, last: number): void {
-  const name = `segments-${first}-${last}`;
-  const earlier = disk.list(directory).filter(isRangeFile);
-  if (earlier.length === 0) disk.open(`${directory}/${name}`, { write: true, create: true }).close();
-  for (const old of earlier) if (old !== name) disk.rename(`${directory}/${old}`, `${directory}/${name}`);
+  const path = rangePath(directory, { first, last });
+  const earlier = disk.list(directory).filter(isRangeFile).map((name) => `${directory}/${name}`);
+  if (earlier.length === 0) disk.open(path, { write: true, create: true }).close();
+  for (const old of earlier) if (old !== path) disk.rename(old, path);
 }

@@ -43,6 +43,8 @@ export interface Continuation {
   /** The newest segment. All of it is durable. */
   readonly segment: SegmentIdentity;
   readonly file: DiskFile;
+  /** The offset at which the segment's records end, without the `END_RECORD` markers behind them. */
+  readonly recordsEnd: number;
 }
 
 /** Records of one segment that are written together and become durable together. */
@@ -98,10 +100,13 @@ export class Writer {
 
   /** The offset of the last appended record's payload in its segment. The record may not be written yet. */
   payloadOffset = 0;
+  /** The offset at which the last appended record ends, not counting `END_RECORD` markers. */
+  protected recordsEnd: number;
   /** Why the journal refuses appends. Null while it accepts them. */
   refusal: EngineError | null = null;
 
-  constructor(options: JournalOptions, { segment, file }: Continuation) {
+  constructor(options: JournalOptions, { segment, file, recordsEnd }: Continuation) {
+    this.recordsEnd = recordsEnd;
     this.#options = options;
     this.#segmentBytes = options.segmentBytes ?? LIMITS.segmentBytes;
     this.#file = file;
@@ -160,6 +165,7 @@ export class Writer {
     if (this.#tailEnd > SEGMENT_HEADER_BYTES && (isLong || this.#sealed)) {
       this.#tail = newSegment(this.#tail.number + 1, this.#options.random.bytes(8), this.#tailEnd);
       this.#tailEnd = SEGMENT_HEADER_BYTES;
+      this.recordsEnd = SEGMENT_HEADER_BYTES;
     }
     this.#sealed = false;
     const batch = this.#gathering();
@@ -167,6 +173,7 @@ export class Writer {
     this.payloadOffset = this.#tailEnd + RECORD_HEADER_BYTES;
     batch.records++;
     this.#tailEnd += sizeBytes;
+    if (type !== END_RECORD) this.recordsEnd = this.#tailEnd;
     this.#queuedBytes += sizeBytes;
     return batch.settled.promise;
   }

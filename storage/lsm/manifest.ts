@@ -51,6 +51,12 @@ class ManifestReplay {
   }
 }
 
+/** Whether the first of a segment's records describes the whole store, so that no earlier segment is needed. */
+function beginsWithSnapshot([record]: Iterable<JournalRecord>): boolean {
+  if (record?.type !== EDIT_RECORD || editVersion(record.payload) !== EDIT_VERSION) return false;
+  return decodeEdit(record.payload)?.isSnapshot ?? false;
+}
+
 /**
  * Open the manifest, or create it with the edit `first`. Calls `inspect` with the current version (null for a new
  * store) before changing anything; `inspect` may throw to abort. @throws {EngineError} `corrupt` if edits are missing
@@ -74,7 +80,7 @@ export async function openManifest(
     inspect(replay.version);
   };
   const journal = await openJournal(
-    { disk, clock, random, log, directory, sync: "always", onReplayed },
+    { disk, clock, random, log, directory, sync: "always", onReplayed, supersedes: beginsWithSnapshot },
     (record) => replay.take(record),
   );
   if (replay.version !== null) return new Manifest(options, journal, replay.version);

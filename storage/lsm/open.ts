@@ -13,8 +13,8 @@ import { adviseRestore, asEngineError, checkFormat, missingFile, wasDamaged } fr
 import { refuseUnfinished } from "../journal/copy.ts";
 import { FORMAT_VERSION as JOURNAL_VERSION } from "../journal/format.ts";
 import { type Journal, openJournal } from "../journal/journal.ts";
-import { requireSegments } from "../journal/open.ts";
-import type { JournalRecord } from "../journal/options.ts";
+import { requireSegments } from "../journal/current_segments.ts";
+import type { JournalOptions, JournalRecord } from "../journal/options.ts";
 import { readHeader, segmentPath } from "../journal/segments.ts";
 import { CHANGES_RECORD, replayRecord, STORE_ID_BYTES, STORE_ID_RECORD } from "../journal/log_records.ts";
 import { FORMAT_VERSION } from "./format.ts";
@@ -67,9 +67,7 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
       return { type: STORE_ID_RECORD, payload };
     };
     wal = await openJournal({
-      ...options,
-      directory: walDirectory(directory),
-      recordsRange: true,
+      ...walOptions(options, manifest.version),
       lossRecord,
       gapRepair: new GapRepair(),
     }, replay);
@@ -95,11 +93,16 @@ export async function openTree(given: LsmOptions): Promise<{ tree: LsmTree; dama
   }
 }
 
+function walOptions(options: LsmOptions, version: LsmVersion | null): JournalOptions {
+  const neededFrom = version?.edit.walFrom ?? 0;
+  return { ...options, directory: walDirectory(options.directory), recordsRange: true, neededFrom };
+}
+
 /** Returns the damage of each table whose file or footer is wrong. Throws if the store must not be opened. */
 function inspect(options: LsmOptions, version: LsmVersion | null): Map<number, Damage> {
   const { disk, directory, isOnlyCopy } = options;
   const wal = walDirectory(directory);
-  const segments = disk.exists(wal) ? requireSegments(disk, wal).numbers : [];
+  const segments = disk.exists(wal) ? requireSegments(walOptions(options, version)).numbers : [];
   const damaged = new Map<number, Damage>();
   if (version === null) {
     if (segments.length + listTables(disk, directory).length > 0) throw incomplete(options, "its manifest");

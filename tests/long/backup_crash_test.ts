@@ -26,7 +26,7 @@ import { resolveSettings, type Settings } from "../../actors/node/settings.ts";
 import { DirectoryError } from "../../actors/node/offline/directory.ts";
 import { planRestore, restore } from "../../actors/node/offline/restore.ts";
 import { verifyDirectory } from "../../actors/node/offline/inspect.ts";
-import { hadStoreOnDisk } from "../../actors/node/stores.ts";
+import { hadStoreOnDisk } from "../../actors/node/store_ids.ts";
 import { FULL_TRUST, NO_TRUST } from "../../actors/dynamo/recovery/trust.ts";
 import { savedTrust } from "../../actors/node/trust_record.ts";
 

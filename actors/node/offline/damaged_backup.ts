@@ -39,7 +39,7 @@ export async function copyDamagedFiles(
   onProgress: OnProgress,
 ): Promise<void> {
   const sectors = watchSectors(tools, backup), { disk } = sectors;
-  const present = files.filter(({ path }) => disk.exists(`${backup}/${path}`));
+  const present = files.filter(({ path, sizeBytes }) => sizeBytes === 0 || disk.exists(`${backup}/${path}`));
   await copyFiles({ ...tools, disk }, present, backup, to, onProgress, (read) => sectors.retry(read));
   for (const { path, sizeBytes } of files.filter(({ path }) => isSegment(path))) {
     await makeDurableDirectory(disk, dirname(`${to}/${path}`));

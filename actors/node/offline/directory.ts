@@ -10,8 +10,10 @@ import { type Damage, EngineError } from "../../../storage/engine/engine.ts";
 import { type EngineName, ENGINES, storeDirectory } from "../../../storage/engine/engines.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { type InspectedStore, openForInspection } from "../../../storage/open.ts";
+import { loadCleanStop } from "../clean_stop.ts";
 import { journalDirectory, loadVote, openJournal } from "../data_directory.ts";
 import { checkSegmentNames } from "../path_guard.ts";
+import { STORE } from "../store_ids.ts";
 
 export type Tools = Pick<Environment, "disk" | "clock" | "random" | "log">;
 
@@ -61,11 +63,17 @@ export async function withJournal(
   await task(journal);
 }
 
+/** A store in the data directory `path`. The journal says where the store's log ended at a clean stop. */
+export interface OfflineStore {
+  readonly path: string;
+  readonly engine: EngineName;
+  readonly journal: NodeJournal | null;
+}
+
 /** Open a store for `task`. If the store is too damaged to be opened or read, adds the reason to `damage`. */
 export async function withStore(
   tools: Tools,
-  path: string,
-  engine: EngineName,
+  { path, engine, journal }: OfflineStore,
   damage: Damage[],
   task: (store: InspectedStore) => void | Promise<void>,
 ): Promise<void> {
@@ -73,9 +81,9 @@ export async function withStore(
   const orDamage = damageInstead(path, (detail) => {
     damage.push({ kind: "corrupt", path: directory, offset: 0, detail });
   });
-  const store = await openForInspection(engine, { ...tools, directory, root: path, sync: "always" }).catch(
-    orDamage,
-  );
+  const cleanStop = journal && loadCleanStop(journal, { idKey: STORE, engine });
+  const options = { ...tools, ...cleanStop, directory, root: path, sync: "always" } as const;
+  const store = await openForInspection(engine, options).catch(orDamage);
   if (store === null) return;
   try {
     await task(store);
@@ -87,7 +95,7 @@ export async function withStore(
 }
 
 /** Run `task` while the data directory is locked, so that no node can start on it. */
-export async function holding(tools: Tools, path: string, task: () => Promise<void>): Promise<void> {
+async function holding(tools: Tools, path: string, task: () => Promise<void>): Promise<void> {
   let lock;
   try {
     lock = new OverlayDisk(tools.disk).lock(`${journalDirectory(path)}/lock`);

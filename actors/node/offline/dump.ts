@@ -5,7 +5,7 @@ import { type StoredObject, verifyValues } from "../../dynamo/object/object.ts";
 import { isTermKey } from "../../dynamo/object/stored_key.ts";
 import { type Damage, EngineError } from "../../../storage/engine/engine.ts";
 import type { InspectedStore } from "../../../storage/open.ts";
-import { findStores, holding, type Tools, withStore } from "./directory.ts";
+import { findStores, type Tools, withJournal, withStore } from "./directory.ts";
 
 export interface DumpedKey {
   readonly partition: number;
@@ -32,10 +32,10 @@ export async function dumpDirectory(
   const unread: Damage[] = [];
   const engines = findStores(tools.disk, path);
   let isEnough = false;
-  await holding(tools, path, async () => {
+  await withJournal(tools, path, [], async (journal) => {
     for (const engine of engines) {
       if (isEnough) return;
-      await withStore(tools, path, engine, unread, async (store) => {
+      await withStore(tools, { path, engine, journal }, unread, async (store) => {
         unread.push(
           ...store.damageAtOpen.filter(({ kind }) => kind === "corrupt").map((damage) => ({
             ...damage,

@@ -17,18 +17,11 @@ import { hasLoss } from "../lost_data.ts";
 import type { NodeJournal } from "../node_journal.ts";
 import { backupProblem, isBackup } from "../path_guard.ts";
 import { Reserve, reserveDisk } from "../../../storage/env/reserve.ts";
-import { fileSizes, hadStoreOnDisk } from "../stores.ts";
+import { hadStoreOnDisk } from "../store_ids.ts";
+import { fileSizes } from "../stores.ts";
 import { mayLackWrites } from "../../dynamo/recovery/trust.ts";
 import { savedTrust } from "../trust_record.ts";
-import {
-  asRefusal,
-  DirectoryError,
-  findStores,
-  holding,
-  type Tools,
-  withJournal,
-  withStore,
-} from "./directory.ts";
+import { asRefusal, DirectoryError, findStores, type Tools, withJournal, withStore } from "./directory.ts";
 
 export interface DirectorySummary {
   /** A summary of the node's journal. Null if the journal is missing or cannot be read. */
@@ -44,7 +37,12 @@ export async function describeDirectory(tools: Tools, path: string): Promise<Dir
   await withJournal(tools, path, unread, async (journal) => {
     node = journal && summarizeJournal(journal);
     for (const engine of findStores(tools.disk, path)) {
-      await withStore(tools, path, engine, unread, (store) => void stores.push(statsWithoutTerms(store)));
+      await withStore(
+        tools,
+        { path, engine, journal },
+        unread,
+        (store) => void stores.push(statsWithoutTerms(store)),
+      );
     }
   });
   return { node, stores };
@@ -94,7 +92,7 @@ export async function verifyDirectory(
       damage.push({ kind: "corrupt", path, offset: 0, detail: "the folder of the store is missing" });
     }
     for (const [index, engine] of engines.entries()) {
-      await withStore(tools, path, engine, damage, async (store) => {
+      await withStore(tools, { path, engine, journal }, damage, async (store) => {
         damage.push(...store.damageAtOpen);
         if (journal !== null && !hadStoreOnDisk(journal) && store.partitions().length > 0) {
           const detail = "the journal does not say that the store belongs to this node";
@@ -140,9 +138,9 @@ export async function compactDirectory(
   // Compaction needs some space before it frees any. On a full disk it uses the space that the node has reserved.
   const reserve = new Reserve(tools, path, 0);
   const disk = reserveDisk(tools.disk, reserve);
-  await holding(tools, path, async () => {
+  await withJournal(tools, path, [], async (journal) => {
     for (const engine of engines) {
-      await withStore(tools, path, engine, damage, async (store) => {
+      await withStore(tools, { path, engine, journal }, damage, async (store) => {
         const found = [...store.damageAtOpen, ...store.stats().damagedFiles > 0 ? await store.verify() : []];
         damage.push(...found.filter(({ kind }) => kind !== "rebuilt"));
       });

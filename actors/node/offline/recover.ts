@@ -21,6 +21,7 @@ import type { Ring } from "../../dynamo/ring/ring.ts";
 import { sameRing } from "../../dynamo/ring/ring_codec.ts";
 import {
   enterRecoveredCluster,
+  HINTS,
   hintsDirectory,
   journalDirectory,
   loadRounds,
@@ -30,7 +31,9 @@ import {
 import { removeTree } from "../directories.ts";
 import { backupProblem } from "../path_guard.ts";
 import { loadAddress } from "../saved_addresses.ts";
-import { fileSizes, isOwnStore } from "../stores.ts";
+import { loadCleanStop } from "../clean_stop.ts";
+import { isOwnStore, STORE } from "../store_ids.ts";
+import { fileSizes } from "../stores.ts";
 import { savedTrust, trustRecord } from "../trust_record.ts";
 import { asRefusal, DirectoryError, findStores, type Tools, withJournal, withStore } from "./directory.ts";
 import { readReports, writeReport } from "./survivor_reports.ts";
@@ -53,7 +56,7 @@ export async function examineSurvivor(tools: Tools, path: string): Promise<Survi
     const stored = new Set<number>();
     let isIntact = false;
     for (const engine of engines) {
-      await withStore(tools, path, engine, damage, (store) => {
+      await withStore(tools, { path, engine, journal }, damage, (store) => {
         for (const partition of store.partitions()) stored.add(partition);
         const { missing, lost } = savedTrust(journal);
         isIntact ||= isOwnStore(journal, store) && missing !== "any" &&
@@ -141,6 +144,7 @@ export async function applyPlan(
       const store = await openEngine(engine, {
         ...tools,
         ...fileSizes(reserve.keptBytes),
+        ...loadCleanStop(journal, { idKey: from === path ? STORE : HINTS, engine }),
         disk,
         directory,
         root: path,

@@ -1,7 +1,7 @@
 /**
  * Each file of a single node is removed, emptied, cut in half, or gets a flipped bit. The node must then return all
  * acknowledged values, or refuse to start and leave its store as it was, or report the loss. The one documented
- * exception is a log that has lost its end, because a power failure leaves the same traces.
+ * exception is a log that has lost its end after a kill, because a power failure leaves the same traces.
  *
  * In a cluster of two or three, every subset of the members loses its store, or the same record. If a member is left
  * intact, the cluster must repair the others and report nothing. Otherwise every member must report the loss.
@@ -98,7 +98,7 @@ async function sweep(engine: EngineName, how: "stop" | "kill"): Promise<Record<O
         const changed = harmed ? new Map(files).set(path, harmed) : without(files, path);
         const outcome = await observe(stage, changed, `data/${engine}`, acknowledged)
           .catch((cause) => Promise.reject(new Error(`${path} is ${harm}`, { cause })));
-        const isExcepted = path === segments.at(-1) && harm === "cut in half";
+        const isExcepted = how === "kill" && path === segments.at(-1) && harm === "cut in half";
         assert(outcome !== null || isExcepted, `data is lost silently after ${path} is ${harm}`);
         counts[outcome ?? "lost its end"]++;
       }
@@ -129,7 +129,7 @@ for (const engine of DISK_ENGINES) {
   testWithSubstitutes(
     `planted bug: only gaps in the log are noticed; the sweep finds a silent loss (${engine})`,
     async () => {
-      substitute(rangeModule, () => ({ readRange: () => [] }));
+      substitute(rangeModule, () => ({ readRanges: () => [] }));
       await assertRejects(() => sweep(engine, "kill"), Error, "data is lost silently");
     },
   );

@@ -368,18 +368,6 @@ for (const engine of ENGINES) {
       const { code, output } = await denamo(stage, "storage verify data");
       assertEquals([code, output.includes("the folder of the store is missing")], [1, true], output);
     }));
-
-  Deno.test(`a backup without the file that names its segments loses nothing (${engine})`, () =>
-    withPast({ engine }, async (stage, acknowledged) => {
-      await backUp(stage, 0);
-      lose(stage, 0);
-      const files = stage.world.disk(NODE).snapshot();
-      stage.world.disk(NODE).restore(without(files, pathsIn(files, /\/segments-/)[0]!));
-      assertMatch((await denamo(stage, `restore --all ${BACKUP} data`)).output, /loses no write/);
-      await stage.cluster.start(0);
-      assertEquals(await findWrongKeys(stage, acknowledged), []);
-      assertEquals(await problemsOf(stage), ["under-replicated"]);
-    }));
 }
 
 Deno.test("an empty single node may change its engine back and forth, and reports no loss", () =>
@@ -397,7 +385,7 @@ Deno.test("an empty single node may change its engine back and forth, and report
     }
   }));
 
-Deno.test("storage verify finds that the node's journal is missing, even after a refused start has created a new one", () =>
+Deno.test("storage verify finds that the node's journal is missing, also after a refused start", () =>
   withPast({ engine: "lsm" }, async (stage) => {
     stage.world.disk(NODE).restore(without(await end(stage), "data/node"));
     assertMatch(await tryStart(stage) ?? "", /does not say to which node it belongs/);

@@ -1,0 +1,130 @@
+/**
+ * Decides which of the segments in a directory make up its journal.
+ *
+ * A directory can hold segments that the journal has already given up. A crash leaves one, and a copy over an older
+ * copy (two passes of `rsync` without `--delete`) leaves many, the last of them unfinished. Such stale segments must
+ * never be replayed: without the records that came after them, they could bring deleted keys back. But a journal that
+ * has lost a file looks much the same, so a segment counts as stale only if there is evidence:
+ *
+ * - The log of a store records its range (`segment_range.ts`). Both ends of the range only grow, so the highest range
+ *   is the current one, and everything before it is stale. If a copy has dropped the empty file with the range, the
+ *   record of a clean stop takes its place, or the manifest of an LSM store.
+ * - The other journals replace all their segments at once, by one that has their whole state. Their owner recognizes
+ *   such a segment ({@link JournalOptions.supersedes}).
+ *
+ * If there is no evidence, or it is contradictory, the journal is refused, and the error names the files in question.
+ *
+ * @module
+ */
+
+import { EngineError } from "../engine/engine.ts";
+import { missingFile, wasDamaged } from "../engine/files.ts";
+import { sizeOf } from "../env/tree_disk.ts";
+import type { JournalOptions, JournalRecord } from "./options.ts";
+import { rangePath, readRanges, type SegmentRange } from "./segment_range.ts";
+import { listSegments, readHeader, readWritten, segmentPath } from "./segments.ts";
+
+type Place = Pick<
+  JournalOptions,
+  "disk" | "directory" | "companion" | "recordsRange" | "supersedes" | "neededFrom" | "closedAt"
+>;
+
+export interface CurrentSegments {
+  /** The numbers of the journal's segments, in ascending order and without gaps. */
+  readonly numbers: number[];
+  /** The numbers of the segments that the journal has given up. */
+  readonly stale: number[];
+  readonly obsoleteFiles: string[];
+}
+
+const COPY_AGAIN = "copy the directory again into an empty one, or with rsync --delete";
+
+/**
+ * Lists the segments of a journal, and changes nothing.
+ *
+ * @throws {EngineError} `corrupt` if a segment is missing, or if it is unknown which segments are stale
+ */
+export function requireSegments(place: Place): CurrentSegments {
+  const { disk, directory, companion } = place;
+  const { numbers, taken, obsoleteFiles } = listSegments(disk, directory, companion);
+  const found = [...numbers, ...taken];
+  const range = findRange(place, Math.max(...found));
+  const first = range?.first ?? findBase(place, numbers) ?? Math.min(...found);
+  const last = Math.max(...found, range?.last ?? 0);
+  const current = numbers.filter((number) => number >= first);
+  const present = new Set(current);
+  for (let number = first; number <= last; number++) {
+    if (present.has(number)) continue;
+    const missing = missingFile(segmentPath(directory, number));
+    const beforeLastGap = current.slice(0, current.findLastIndex((other) => !present.has(other - 1)));
+    const mayBeStale = range === null && beforeLastGap.length > 0;
+    throw mayBeStale ? withSuspects(place, missing.message, beforeLastGap) : missing;
+  }
+  if (range === null && place.recordsRange) refuseUnfinishedSegment(place, current);
+  return { numbers: current, stale: numbers.filter((number) => number < first), obsoleteFiles };
+}
+
+/** Returns the current range; null if none is recorded. `highest` is the highest segment in the directory. */
+function findRange({ disk, directory, closedAt }: Place, highest: number): SegmentRange | null {
+  const ranges = readRanges(disk, directory);
+  const newest = ranges.at(-1);
+  // The range at the last close still holds, unless a later process has continued the log.
+  if (newest === undefined) return closedAt !== undefined && highest <= closedAt.last ? closedAt : null;
+  // If the node was restored or emptied between two copies, the highest range may be the stale one.
+  const contradicts = ({ first, last }: SegmentRange) =>
+    first > newest.first || (first === closedAt?.first && last === closedAt.last);
+  if (!ranges.slice(0, -1).some(contradicts)) return newest;
+  const paths = ranges.map((range) => rangePath(directory, range)).join(", ");
+  throw new EngineError(
+    "corrupt",
+    `${directory} has the segments of several copies, and it is unknown which are stale: ${paths}; ` +
+      `nothing was changed. To get rid of the stale files, ${COPY_AGAIN}`,
+  );
+}
+
+/** Returns the newest segment that makes all segments before it stale; null if there is none. */
+function findBase(place: Place, numbers: readonly number[]): number | null {
+  const { supersedes, neededFrom } = place;
+  if (neededFrom !== undefined) return numbers.includes(neededFrom) ? neededFrom : null;
+  if (supersedes === undefined) return null;
+  for (let index = numbers.length - 1; index > 0; index--) {
+    const older = recordsOf(place, numbers[index - 1]!);
+    if (supersedes(recordsOf(place, numbers[index]!), older)) return numbers[index]!;
+  }
+  return null;
+}
+
+/** Yields the records of a segment up to its first damage. */
+function* recordsOf(place: Place, segment: number): Generator<JournalRecord, void, void> {
+  const sizeBytes = sizeOf(place.disk, segmentPath(place.directory, segment));
+  for (const found of readWritten(place, segment, sizeBytes)) {
+    if (found.kind === "damage") return;
+    yield { type: found.type, payload: found.payload, segment };
+  }
+}
+
+/** Throws if an older segment lacks its end. Without a range, it may as well be a stale copy as a damaged segment. */
+function refuseUnfinishedSegment(place: Place, numbers: readonly number[]): void {
+  const { disk, directory } = place;
+  const isUnfinished = (number: number) => {
+    const path = segmentPath(directory, number);
+    using next = disk.open(segmentPath(directory, number + 1));
+    const expectedBytes = readHeader(next)?.previousBytes ?? null;
+    return expectedBytes !== null && expectedBytes !== sizeOf(disk, path) && !wasDamaged(disk, path);
+  };
+  const unfinished = numbers.slice(0, -1).findLast(isUnfinished);
+  if (unfinished === undefined) return;
+  const range = rangePath(directory, { first: numbers[0]!, last: numbers.at(-1)! });
+  const problem = `${segmentPath(directory, unfinished)} is incomplete; nothing was changed. ` +
+    `To start without the rest of its data, create the empty file ${range}`;
+  throw withSuspects(place, problem, numbers.filter((number) => number <= unfinished));
+}
+
+function withSuspects({ directory }: Place, problem: string, suspects: readonly number[]): EngineError {
+  const paths = suspects.map((number) => segmentPath(directory, number)).join(", ");
+  return new EngineError(
+    "corrupt",
+    `${problem}. But if this directory was copied over an older copy, these files may be stale, and could bring ` +
+      `deleted keys back: ${paths}. In that case, ${COPY_AGAIN}`,
+  );
+}

@@ -1,0 +1,192 @@
+/**
+ * Operators move data with tools that leave stale files behind, or that drop empty ones. A directory or backup with all
+ * its current data must open without a report, and a stale file must never bring a deleted key back.
+ */
+
+import { run } from "../../../cli/run.ts";
+import { CliWorld } from "../../../cli/testing/world.ts";
+import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
+import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
+import * as segmentsModule from "../../../storage/journal/current_segments.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { BACKUP, backUp, lose, putBack } from "../helpers/backups.ts";
+import {
+  type Acknowledged,
+  end,
+  findWrongKeys,
+  NODE,
+  problemsOf,
+  tryStart,
+  without,
+  withPast,
+  writePast,
+} from "../helpers/only_copy.ts";
+import { onStage, type Stage, statusOf } from "../helpers/stage.ts";
+// The commands load these modules when they run, and a simulation cannot wait for that.
+import "../../../actors/node/offline/cluster_backup.ts";
+import "../../../actors/node/offline/download.ts";
+
+/** The files of a node at one moment, and what it had acknowledged by then. */
+interface Moment {
+  readonly files: DiskSnapshot;
+  readonly acknowledged: Acknowledged;
+}
+
+const MOMENTS = 9;
+
+const copyOver = (older: DiskSnapshot, newer: DiskSnapshot) => new Map([...older, ...newer]);
+const dropEmpty = (files: DiskSnapshot) => new Map([...files].filter(([, bytes]) => bytes?.length !== 0));
+const segmentsOf = (files: DiskSnapshot) => [...files.keys()].filter((path) => path.endsWith(".seg")).sort();
+
+/**
+ * Writes and deletes keys, and copies the node's files at several moments: after a clean stop, or after a kill. A new
+ * zone changes the ring, which makes the node rewrite its own journal.
+ */
+async function recordMoments(stage: Stage, acknowledged: Acknowledged): Promise<Moment[]> {
+  const moments: Moment[] = [];
+  for (let round = 0; round < MOMENTS; round++) {
+    const client = await stage.cluster.connect();
+    if (round > 0) {
+      await client.delete(`last of ${round - 1}`);
+      acknowledged.set(`last of ${round - 1}`, null);
+    }
+    for (let n = 0; n < 5 + 35 * (round % 3); n++) {
+      const value = `round ${round}`.padEnd(300, "x");
+      await client.set(`k${n % 60}`, value);
+      acknowledged.set(`k${n % 60}`, value);
+    }
+    await client.set(`last of ${round}`, "deleted in the next round");
+    acknowledged.set(`last of ${round}`, "deleted in the next round");
+    await client.close();
+    await stage.sleep(1_000);
+    const files = await end(stage, round % 4 === 3 ? "stop" : "kill");
+    moments.push({ files, acknowledged: new Map(acknowledged) });
+    await stage.cluster.start(0, { zone: `zone${round >> 1}` });
+  }
+  await end(stage);
+  return moments;
+}
+
+/** Starts the node on each moment's files, copied over those of each earlier moment. Counts the outcomes. */
+async function sweep(engine: EngineName, dropsEmpty: boolean): Promise<{ opened: number; refused: number }> {
+  const counts = { opened: 0, refused: 0 };
+  await withPast({ engine }, async (stage, past) => {
+    const disk = stage.world.disk(NODE);
+    const moments = await recordMoments(stage, past);
+    for (const [second, { files, acknowledged }] of moments.entries()) {
+      for (const [first, older] of moments.slice(0, second).entries()) {
+        const pair = `moment ${second} over moment ${first}`;
+        const copy = copyOver(older.files, files);
+        const stale = segmentsOf(copy).filter((path) => !files.has(path));
+        disk.restore(dropsEmpty ? dropEmpty(copy) : copy);
+        const refusal = await tryStart(stage);
+        if (refusal !== null) {
+          // Only a log without a recorded range can be in doubt.
+          assert(dropsEmpty && second % 4 !== 3, `${pair}: ${refusal}`);
+          const named = refusal.match(/may be stale.*: (.*)\. In that case/)![1]!.split(", ");
+          assert(named.every((path) => stale.includes(path)), `${pair}: ${refusal}`);
+          counts.refused++;
+          continue;
+        }
+        assertEquals(await findWrongKeys(stage, acknowledged), [], `${pair} has wrong keys`);
+        assertEquals(await problemsOf(stage), ["under-replicated"], `${pair} is reported`);
+        assertEquals((await statusOf(stage, 0)).store.damage, 0, `${pair} counts as damaged`);
+        const left = await end(stage, "kill");
+        if (!dropsEmpty) assertEquals(stale.filter((path) => left.has(path)), [], pair);
+        counts.opened++;
+      }
+    }
+  });
+  return counts;
+}
+
+for (const engine of ENGINES) {
+  Deno.test(`a directory that was copied over an older copy opens with exactly its current keys (${engine})`, async () => {
+    assertEquals(await sweep(engine, false), { opened: MOMENTS * (MOMENTS - 1) / 2, refused: 0 });
+  });
+
+  Deno.test(`if such a copy also drops empty files, the node opens, or names the stale files (${engine})`, async (test) => {
+    const counts = await sweep(engine, true);
+    // The manifest of an LSM store says where its log begins.
+    assertEquals([counts.opened > 0, counts.refused > 0], [true, engine !== "lsm"]);
+    await test.step(JSON.stringify(counts), () => {});
+  });
+
+  Deno.test(`a node that was restored between two copies does not open the older copy's keys (${engine})`, () =>
+    withPast({ engine }, async (stage) => {
+      await backUp(stage, 0);
+      const client = await stage.cluster.connect();
+      await writePast(client);
+      await client.close();
+      const older = await end(stage, "kill");
+      await stage.cluster.start(0);
+      lose(stage, 0);
+      await putBack(stage, 0, false);
+      await stage.cluster.start(0);
+      stage.world.disk(NODE).restore(copyOver(older, await end(stage)));
+      assertMatch(await tryStart(stage) ?? "", /unknown which are stale: .*segments-.*rsync --delete/);
+    }));
+
+  Deno.test(`a member opens a copy over an older copy of its hint store (${engine})`, () =>
+    withPast({ engine, nodes: 4 }, async (stage) => {
+      const { cluster, world } = stage;
+      const older = world.disk(NODE).snapshot();
+      await cluster.kill(1);
+      await cluster.kill(2);
+      const client = await cluster.connect({ to: [0] });
+      const acknowledged = await writePast(client);
+      await client.close();
+      for (const index of [1, 2]) await cluster.start(index);
+      await stage.sleep(60_000);
+      const files = await end(stage);
+      assert(segmentsOf(older).some((path) => path.startsWith("data/hints/") && !files.has(path)));
+      world.disk(NODE).restore(copyOver(older, files));
+      await cluster.start(0);
+      await stage.until(async () => (await problemsOf(stage)).length === 0);
+      assertEquals(await findWrongKeys(stage, acknowledged), []);
+      assertEquals((await statusOf(stage, 0)).store.damage, 0);
+    }));
+
+  Deno.test(`a backup that has lost its empty files is intact (${engine})`, () =>
+    withPast({ engine }, async (stage, acknowledged) => {
+      const { world } = stage;
+      await backUp(stage, 0);
+      lose(stage, 0);
+      world.disk(NODE).restore(dropEmpty(world.disk(NODE).snapshot()));
+      for (const line of [`storage verify ${BACKUP}`, `restore --all ${BACKUP} data`]) {
+        const cli = new CliWorld({ environment: world.environment(NODE) });
+        assertEquals(await run(line.split(" "), cli), 0, cli.stdout + cli.stderr);
+      }
+      assert(world.disk(NODE).snapshot().keys().some((path) => /^data\/.*segments-/.test(path)));
+      await stage.cluster.start(0);
+      assertEquals(await findWrongKeys(stage, acknowledged), []);
+      assertEquals(await problemsOf(stage), ["under-replicated"]);
+    }));
+
+  Deno.test(`a node refuses the remains of a node, changes nothing, and says how to start empty (${engine})`, () =>
+    onStage({ nodes: 1, node: { storage: { engine } } }, async (stage) => {
+      const disk = stage.world.disk(NODE);
+      const files = await end(stage);
+      const remains = without(without(files, "data/node"), `data/${engine}`);
+      disk.restore(remains);
+      assertMatch(
+        await tryStart(stage) ?? "",
+        /remains of a node \(data\/hints.*move everything in data away/,
+      );
+      assertEquals([...disk.snapshot().keys()].sort(), [...remains.keys()].sort());
+      // Empty folders, such as mount points, say nothing about an earlier node.
+      disk.restore(new Map([...files].filter(([, bytes]) => bytes === null)));
+      assertEquals(await tryStart(stage), null);
+    }));
+}
+
+testWithSubstitutes("planted bug: stale segments are replayed; the sweep finds it", async () => {
+  substitute(segmentsModule, (original) => ({
+    requireSegments: (place) => {
+      const { numbers, stale, obsoleteFiles } = original.requireSegments(place);
+      return { numbers: place.recordsRange ? [...stale, ...numbers] : numbers, stale: [], obsoleteFiles };
+    },
+  }));
+  await assertRejects(() => sweep("memory", false), Error, "over moment");
+});
