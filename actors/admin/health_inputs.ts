@@ -78,6 +78,8 @@ export interface HealthInputs {
   readonly space: DiskSpace | null;
   /** The size of the replica store on the disk. */
   readonly storeBytes: number;
+  /** Whether the replica store has recently held writes back, because its disk cannot keep up. */
+  readonly isThrottled?: boolean;
   readonly oversized?: ReplicaStoreStatus["oversized"];
   readonly collection?: Pick<CollectionStatus, "backlog" | "activity" | "waitedFor"> & {
     readonly tombstones: number;

@@ -330,3 +330,11 @@ Deno.test("problems: after the loss of a replacement, cancel is advised only unt
     );
   assertEquals([advised(before), advised(after)], [["replace", "cancel"], ["replace"]]);
 });
+
+Deno.test("problems: a node that is throttled while it catches up says to pause the load", () => {
+  const adviceOf = (change: Partial<typeof WELL>) =>
+    findProblems({ ...WELL, ...change }).map(({ help }) => help[0]!.purpose.split(/[,;]/)[0]);
+  assertEquals(adviceOf({ uncompared: 3 }), ["no action needed"]);
+  assertEquals(adviceOf({ uncompared: 3, isThrottled: true }), ["pause the write load"]);
+  assertEquals(adviceOf({ isThrottled: true }), []);
+});
