@@ -111,6 +111,11 @@ export class Sequence {
     return reply;
   }
 
+  /** Gives this reply to every command whose turn has not begun, instead of running it. */
+  dropWaiting(reply: RedisReply): void {
+    for (const { answer } of this.#waiting.splice(0).flat()) answer(reply);
+  }
+
   /**
    * A GET joins no turn, because it is faster on its own. But other commands join it, so that a session's `GET; EXPIRE`
    * needs only one step.

@@ -86,12 +86,14 @@ export class SessionStaleness {
   }
 
   /**
-   * Withholds a reply if its command had no effect and was refused because the session is stale. Returns true if so.
+   * Withholds a reply if its command had no effect and was refused because the session is stale or closing. Returns
+   * true if so.
    */
-  withhold(reply: RedisReply): boolean {
+  withhold(reply: RedisReply, isClosing: boolean): boolean {
     const hasNotRun = reply instanceof RequestFailed && reply.failure.code === "held-up" &&
       !reply.mayHaveWritten;
-    if (!hasNotRun || !this.dismissIfStale()) return false;
+    if (!hasNotRun) return false;
+    if (!isClosing && !this.dismissIfStale()) return false;
     this.#withheld.push(reply);
     return true;
   }
