@@ -237,7 +237,9 @@ export async function playCase(bulkCase: BulkCase): Promise<BulkResult> {
       return withCounts(await openEngine(name, { ...options, ...sizesOf(bulkCase) }), result);
     },
   };
-  const node = { storage: { engine }, resp: { port: PORT } };
+  // A short pipeline is no bulk load, so by default it would have only one of its writes in flight.
+  const order = depth < WINDOWS.redis && { ordered: false };
+  const node = { storage: { engine }, resp: { port: PORT, ...order } };
   await onStage({ seed, nodes, internals, node }, async (stage) => {
     const { clock } = stage.world.environment("redis");
     await stage.sleep(3_000);
