@@ -19,6 +19,7 @@
 
 import { equalBytes } from "../../storage/util/bytes.ts";
 import { isBulk } from "./bulk_load.ts";
+import { BulkWidth } from "./bulk_width.ts";
 import { sharedKeyOf, stepKeyOf } from "./data_commands.ts";
 import type { RedisReply } from "./datatypes/reply.ts";
 import { MAX_KEYS } from "./gather.ts";
@@ -37,6 +38,8 @@ export interface Starter {
   readonly hasPeers: boolean;
   /** Whether the command would join a step that has been started, but still waits for its key. */
   canJoin(call: CommandCall): boolean;
+  /** The current time in monotonic milliseconds. */
+  now(): number;
 }
 
 /** Fewer consecutive reads than this run one by one, because overlapping them takes two round trips. */
@@ -46,6 +49,7 @@ const MIN_OVERLAPPED_READS = 3;
 interface Run {
   readonly command: CommandCall["command"];
   length: number;
+  readonly width: BulkWidth;
 }
 
 interface QueuedCall extends SharedCall {
@@ -75,6 +79,11 @@ export class Sequence {
 
   constructor(readonly starter: Starter) {}
 
+  /** The multiple of the connection's usual capacity that the command may use, if it continues a bulk load. */
+  widthFor({ command }: CommandCall): number {
+    return command === this.#lastRun?.command ? this.#lastRun.width.factor : 1;
+  }
+
   /** Whether the command would probably share a step with an earlier one. */
   wouldShareStep(call: CommandCall): boolean {
     if (this.#findTurnToJoin(call) !== null) return true;
@@ -87,7 +96,7 @@ export class Sequence {
    * @param command the command that the client has named, which differs from that of `call` for an EVALSHA
    */
   add(call: CommandCall, command: CommandCall["command"], sizeBytes: number): Promise<RedisReply> {
-    if (this.#lastRun?.command !== command) this.#lastRun = { command, length: 0 };
+    if (this.#lastRun?.command !== command) this.#lastRun = { command, length: 0, width: new BulkWidth() };
     const run = this.#lastRun;
     run.length++;
     const { promise: reply, resolve: answer } = Promise.withResolvers<RedisReply>();
@@ -155,14 +164,18 @@ export class Sequence {
 
   /** A turn that joins a waiting step loads no further value. */
   #weightOf(turn: Turn): number {
-    const { call, weight } = turn[0]!;
-    return this.starter.canJoin(call) ? 0 : weight;
+    const { call, weight, run } = turn[0]!;
+    return this.starter.canJoin(call) ? 0 : Math.ceil(weight / run.width.factor);
   }
 
   #begin(turn: Turn): void {
     const { call, answer, run } = turn[0]!;
     const last = turn.at(-1)!;
     this.#track(last, run === last.run ? run : null, this.#weightOf(turn));
+    if (call.command.isWrite && isInBulk(turn)) {
+      const beganAt = this.starter.now();
+      void last.answered.then(() => run.width.onAnswer(this.starter.now() - beganAt));
+    }
     if (turn.length === 1 && sharedKeyOf(call) === null) answer(this.starter.start(call));
     else this.starter.share(call.keys[0]!, turn);
   }
