@@ -70,6 +70,14 @@ Deno.test("of racing linearizable sets, only the context of the last one serves 
     assertEquals(swapped, [last]);
   }));
 
+Deno.test("a loop from Deno KV that repeats a comparison until `ok` writes once", () =>
+  onStage({ nodes: 1 }, async ({ cluster }) => {
+    await using client = await cluster.connect();
+    // @ts-expect-error: the types have only `isWritten`
+    const claim = async () => (await client.compareAndSet("k", "v")).ok;
+    assertEquals([await claim(), await claim()], [true, false]);
+  }));
+
 Deno.test("setMany and deleteMany accept linearizable, also for absent keys and the largest value", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     await using client = await cluster.connect();
