@@ -14,7 +14,7 @@ const ADVICE = "restore a backup, or remove the marker file to accept the loss";
 const MARKER_TEXT = encodeUtf8(`This node has lost data that had no other replica: ${ADVICE}.\n`);
 /** The error that a node logs when it marks a loss, and at every start until the loss is accepted. */
 export const DATA_LOST =
-  `corrupted records have no other replica: writes may be lost, and deleted keys may return; ${ADVICE}`;
+  `missing or corrupted records have no other replica: writes may be lost, and deleted keys may return; ${ADVICE}`;
 
 type MarkerEnvironment = Pick<Environment, "disk" | "log">;
 
