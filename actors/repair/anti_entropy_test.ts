@@ -76,7 +76,7 @@ async function begin(ring = PAIRS) {
   const actor = antiEntropy({
     node: A,
     ring: () => world.ring,
-    peers: { answers: () => false }, // so that no member is asked for its hints
+    peers: { answers: () => false, isThrottled: () => false }, // so that no member is asked for its hints
     missedKeys: new MissedKeys(0),
     addresses: { of: ({ address }) => address },
     budget: {

@@ -14,6 +14,10 @@ import { between, mergeInto, shuffled } from "./exchange.ts";
 import type { HintWaitOptions } from "./hint_wait.ts";
 
 export interface MissedKeyOptions extends HintWaitOptions {
+  readonly peers: HintWaitOptions["peers"] & {
+    /** Whether a store's throttle has recently held up a client's write at this node. */
+    isThrottled(): boolean;
+  };
   readonly missedKeys: MissedKeys;
   readonly budget: Throttle;
 }
@@ -58,12 +62,14 @@ export class MissedKeySender {
     await Promise.all(Array.from({ length: PARTITIONS_IN_FLIGHT }, work));
   }
 
-  /** Returns false if the member has refused a batch, or a store has not answered. */
+  /** Returns false if the member has refused a batch, a store has not answered, or the disks have no room. */
   async #sendPartition(member: NodeId, partition: number): Promise<boolean> {
-    const { ring, missedKeys, budget } = this.options;
+    const { ring, peers, missedKeys, budget } = this.options;
     const { mine, theirs, pause } = between(this.context, member, budget);
     try {
       while (await missedKeys.sort(member, partition, () => pause(0))) {
+        // While clients wait at the throttle, a delivery would take their room, and make their writes sloppy.
+        if (peers.isThrottled()) return false;
         const keys = missedKeys.peek(member, partition, chunkKeys(budget.chunkBytes));
         if (keys.length === 0) break;
         await budget.spend(keys.length * KEY_COST_BYTES);
