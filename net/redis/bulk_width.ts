@@ -9,7 +9,7 @@
 /** The largest multiple of a connection's usual capacity (`command_weight.ts`) that a bulk load may use. */
 const MAX_FACTOR = 8;
 /** A write that takes longer than this returns the load to the usual capacity. */
-const QUICK_MS = 150;
+const QUICK_MS = 60;
 /** The factor grows by one after this many quick writes. */
 const WRITES_PER_GROWTH = 64;
 

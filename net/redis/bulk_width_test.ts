@@ -7,6 +7,6 @@ Deno.test("bulk width: quick writes widen a load up to a limit, and one slow wri
     for (let n = 0; n < count; n++) width.onAnswer(tookMs);
     return width.factor;
   };
-  assertEquals([factorAfter(63, 150), factorAfter(1, 150), factorAfter(10_000, 1)], [1, 2, 8]);
-  assertEquals([factorAfter(1, 151), factorAfter(63, 1), factorAfter(1_000, 151)], [1, 1, 1]);
+  assertEquals([factorAfter(63, 60), factorAfter(1, 60), factorAfter(10_000, 1)], [1, 2, 8]);
+  assertEquals([factorAfter(1, 61), factorAfter(63, 1), factorAfter(1_000, 61)], [1, 1, 1]);
 });

@@ -145,7 +145,14 @@ const sets = (count: number, prefix: string = "k"): string[] => times(count, (n)
 Deno.test("a bulk load overlaps, but its last 32 commands and the next one each wait for all earlier ones", async () => {
   const overlaps = await overlapsOf([...sets(200), "DEL lock"]);
   assertEquals(overlaps.slice(-33), times(33, () => 0));
-  assertEquals(Math.max(...overlaps), 31);
+  assertEquals(Math.max(...overlaps.slice(0, 64)), 31);
+});
+
+Deno.test("a bulk load whose writes are quick widens to 256 keys at a time, and keeps its end in order", async () => {
+  const overlaps = await overlapsOf([...sets(2_000), "DEL lock"]);
+  assertEquals(overlaps.slice(-33), times(33, () => 0));
+  const widest = Math.max(...overlaps);
+  assert(widest > 64 && widest < 256, `${widest} other steps were running`);
 });
 
 Deno.test("a run of 34 commands is the shortest in which two overlap", async () => {
