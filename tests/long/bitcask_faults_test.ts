@@ -386,7 +386,10 @@ Deno.test(
 );
 
 /** A removal must stay as long as an older segment holds the removed value. */
-async function removalsOutliveValues(world = simulatedWorld(1)): Promise<void> {
+async function removalsOutliveValues(
+  world = simulatedWorld(1),
+  rename = (path: string) => path,
+): Promise<void> {
   const contents: Contents = new Map();
   const engine = await open(world, { deadBytes: 1500 });
   for (let n = 0; n < 8; n++) await world.settle(put(engine, n, 1)); // the first segment
@@ -400,7 +403,7 @@ async function removalsOutliveValues(world = simulatedWorld(1)): Promise<void> {
     contents.set(20, record(20, version));
     await world.settle(put(engine, 20, version));
     await world.runFor(5);
-    const snapshot = world.disk.snapshot();
+    const snapshot = [...world.disk.snapshot()].map(([path, bytes]) => [rename(path), bytes]);
     const copyWorld = simulatedWorld(2);
     replaceFiles(copyWorld, Object.fromEntries(snapshot) as Record<string, Uint8Array>);
     await assertContents(copyWorld, contents, `version ${version}`);
@@ -543,7 +546,9 @@ Deno.test("planted bug is caught: compaction drops the record of a removal while
     world.place().disk.remove(path(number - 1, ".hint"));
     return Promise.reject(new EngineError("io", "once is enough"));
   };
-  const check = () => removalsOutliveValues(world);
+  // The planted getter also moves the log's range past the first segment, which would then count as stale.
+  const keepFirstSegment = (path: string) => path.replace("segments-2-", "segments-1-");
+  const check = () => removalsOutliveValues(world, keepFirstSegment);
   await caught(
     "key 1",
     () => withJournal("oldest", second, () => withJournal("removeBefore", emptyLast, check), "get"),
