@@ -1,6 +1,6 @@
 /** Colours, tables and bars for a terminal. All functions return text and print nothing. */
 
-import { styleText } from "node:util";
+import { stripVTControlCharacters, styleText } from "node:util";
 import { format as formatBytes } from "@std/fmt/bytes";
 
 const HUES = ["cyan", "yellow", "magenta", "green", "blue", "red"] as const;
@@ -26,7 +26,7 @@ export function paint(coloured: boolean) {
 
 /** The width of a text in columns. Colour codes have no width. */
 export function width(text: string): number {
-  return [...text.replaceAll(/\p{Cc}\[\d*m/gu, "")].length;
+  return [...stripVTControlCharacters(text)].length;
 }
 
 /** A table with aligned columns. If a heading begins with `>`, its column is aligned to the right. */
