@@ -9,6 +9,7 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "deno": "MIT",
   "v8": "BSD-3-Clause",
   "@std": "MIT",
+  "@exodus/bytes@1.16.0": "MIT",
   "@ioredis/commands@2.4.0": "MIT",
   "@logtape/logtape@1.3.11": "MIT",
   "@noble/hashes@2.5.1": "MIT",

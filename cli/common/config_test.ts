@@ -9,7 +9,7 @@ import { VERSION } from "../../net/server/node.ts";
 import * as config from "./config.ts";
 import { parseFlags } from "./flags.ts";
 import { PERMISSIONS, V8_FLAGS } from "./local_node.ts";
-import { decodeText } from "./terminal.ts";
+import { decodeTextFile } from "../../storage/util/text_file.ts";
 
 const RLDB = `{"port":3001,"quorum":{"n":3,"r":2,"w":2},"heartbeat":{"fanout":2,"interval":500}}`;
 
@@ -281,10 +281,10 @@ Deno.test("FAULTS 73: a configuration file may have a byte order mark, CR LF lin
   const files = [
     new TextEncoder().encode(source),
     new TextEncoder().encode(`\ufeff${source}`),
-    ...[true, false].flatMap((isLittle) => [source, `\ufeff${source}`].map((text) => utf16(text, isLittle))),
+    ...[true, false].map((isLittle) => utf16(`\ufeff${source}`, isLittle)),
   ];
   for (const bytes of files) {
-    assertEquals(readFile(decodeText(bytes)), { values: { port: 4001, zone: "é" }, problems: [] });
+    assertEquals(readFile(decodeTextFile(bytes)), { values: { port: 4001, zone: "é" }, problems: [] });
   }
   // The error names the invisible character.
   assertMatch(

@@ -18,7 +18,8 @@ export async function listPackages(): Promise<Map<string, string>> {
     npmPackages[name]!.dependencies.forEach((dependency) => names.add(dependency));
   }
   const sorted = [...names].filter((name) => !name.startsWith("deno-std@")).sort();
-  return new Map(sorted.map((name) => [name, npmPackages[name]!.localPath]));
+  // Deno appends the peer dependencies to a package's version, after an underscore.
+  return new Map(sorted.map((name) => [name.replace(/(@[\d.]+)_.*/, "$1"), npmPackages[name]!.localPath]));
 }
 
 /** Returns the text of `NOTICES.txt`. Throws if a package has no licence file. */
