@@ -83,7 +83,9 @@ for (const name of ENGINES) {
         });
         if (!offline) continue;
         const damage = [...offline.damageAtOpen, ...await world.settle(offline.verify())];
-        assert(damage.some((report) => report.path === path && report.kind !== "torn-tail"), `${path} ${at}`);
+        const isReported = damage.some((report) => report.path === path && report.kind !== "torn-tail");
+        // That file only repeats the name of another file, and every start writes it again.
+        assertEquals(isReported, !path.endsWith("/range"), `${path} ${at}`);
         await world.settle(offline.close());
         const store = await open(world, name);
         if (readAll(store).has("io")) await world.runFor(12_000);

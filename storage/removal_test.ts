@@ -145,7 +145,9 @@ for (const subject of [ENGINES.memory, ENGINES.bitcask]) {
   Deno.test(`${subject.name}, planted bug is caught: the directory is synced before the name is gone, and records no range`, async () => {
     const withoutRange: Remove = (place, path) => {
       const { disk, directory } = place;
-      for (const name of disk.list(directory).filter(isRangeFile)) disk.remove(`${directory}/${name}`);
+      for (const name of disk.list(directory).filter((name) => isRangeFile(name) || name === "range")) {
+        disk.remove(`${directory}/${name}`);
+      }
       return removeUnawaited(place, path);
     };
     await assertRejects(() => cutPower(subject, withoutRange), Error, "02.seg is missing");

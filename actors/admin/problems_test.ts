@@ -70,6 +70,23 @@ Deno.test("problems: if one of three members is down, the advice is to start or 
   ]);
 });
 
+Deno.test("problems: a member that runs on an emptied directory is not called down, and can take its old place", () => {
+  const { id } = MEMBERS[2]!;
+  const refusals = new Map(
+    [[id, { code: "cluster-id", message: "the id of cluster denamo differs" }]] as const,
+  );
+  const [found] = findProblems({ ...WELL, reach: new Map([[id, "down"]]), refusals });
+  assertEquals(
+    found?.message,
+    "127.0.0.1:3003 is running, but with an empty data directory or that of another cluster",
+  );
+  assertEquals(found?.help[0]?.purpose, "restart it with its own data directory; then check it with");
+  assertEquals(
+    found?.help[1]?.command,
+    "denamo replace 127.0.0.1:3003 -p 3003 --known-cluster-node 127.0.0.1:3001",
+  );
+});
+
 Deno.test("problems: while a lost member is replaced, the advice is to wait, and not to start or remove it", () => {
   const { id } = MEMBERS[2]!;
   const change = { since: RING.epoch, joining: [], leaving: [id], gone: [id], moves: [] };

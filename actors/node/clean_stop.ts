@@ -8,7 +8,7 @@
  * The entry does not claim that the last stop was clean, but only that a store's log has reached a position. That stays
  * true whatever happens next, so a crash, an offline command or a release that ignores the entry cannot make it cause a
  * false report. The entry has the id of its store, and does not apply to a store that has replaced that one. The next
- * start erases it, so that it also tells which of two copies in a directory is the current one.
+ * start erases it.
  */
 
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
@@ -18,7 +18,7 @@ import type { LogEnd } from "../../storage/journal/options.ts";
 import { STORE_ID_BYTES } from "../../storage/journal/log_records.ts";
 import type { NodeJournal } from "./node_journal.ts";
 
-const ENTRY_BYTES = STORE_ID_BYTES + 16;
+const ENTRY_BYTES = STORE_ID_BYTES + 12;
 
 /** Names a store: `idKey` is the journal's key for the id of the store. */
 export interface StoreName {
@@ -33,7 +33,7 @@ export function loadCleanStop(journal: NodeJournal, store: StoreName): { readonl
   if (bytes?.length !== ENTRY_BYTES || id === null) return {};
   if (!equalBytes(bytes.subarray(0, STORE_ID_BYTES), id)) return {};
   const field = (index: number) => u32At(bytes, STORE_ID_BYTES + 4 * index);
-  return { closedAt: { first: field(0), last: field(1), seed: field(2), recordsEnd: field(3) } };
+  return { closedAt: { last: field(0), seed: field(1), recordsEnd: field(2) } };
 }
 
 /** Saves the end of the log of the store with this id. @throws {EngineError} rejects if the journal cannot write */
@@ -41,11 +41,11 @@ export function saveCleanStop(
   journal: NodeJournal,
   store: StoreName,
   id: Uint8Array,
-  { first, last, seed, recordsEnd }: LogEnd,
+  { last, seed, recordsEnd }: LogEnd,
 ): Promise<void> {
   const entry = new ByteWriter(ENTRY_BYTES);
   entry.bytes(id);
-  for (const field of [first, last, seed, recordsEnd]) entry.u32(field);
+  for (const field of [last, seed, recordsEnd]) entry.u32(field);
   return journal.set(journalKey(store), entry.result);
 }
 

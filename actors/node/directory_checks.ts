@@ -72,12 +72,13 @@ export async function checkDirectory(
     if (holdsData) throw unknownOwner(path, `${directory} holds data`);
   }
   const expectsFiles = persist && hadStoreOnDisk(journal) && !otherIds.includes(toHex(known!));
-  if (expectsFiles && isOnlyCopy && !hasFiles) {
+  if (expectsFiles && !hasFiles) {
+    const finding = `${directory} is missing or has no data files`;
     const advice = adviseRestore({ directory, isOnlyCopy });
-    throw new EngineError(
-      "corrupt",
-      `${directory} is missing or has no data files; nothing was changed. ${advice}`,
-    );
+    if (isOnlyCopy) throw new EngineError("corrupt", `${finding}; nothing was changed. ${advice}`);
+    env.log.warn("the store is missing or has no data files, so this node starts with an empty one", {
+      directory,
+    });
   }
   return expectsFiles;
 }

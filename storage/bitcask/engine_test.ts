@@ -36,8 +36,8 @@ function names(world: SimulatedWorld, directory = DIRECTORY): string[] {
   return world.place().disk.list(directory);
 }
 
-/** The lock, and the file whose name records the range of the segments. */
-const EMPTY_FILES = 2;
+/** The segments and their hint files, which the engine counts. */
+const isDataFile = (name: string) => /^\d/.test(name);
 
 Deno.test("bitcask: writes in one turn of the event loop share one promise and one sync, and can be read at once", async () => {
   const world = simulatedWorld(1);
@@ -127,9 +127,9 @@ Deno.test("bitcask: opening a store creates missing hint files, and removes the 
   await world.runFor(100);
   assert(names(world).includes(path(6, ".hint").slice(11)));
   const { files, diskBytes } = engine.stats();
-  const sizes = names(world).map((name) => fileOf(world, `${DIRECTORY}/${name}`).length);
+  const sizes = names(world).filter(isDataFile).map((name) => fileOf(world, `${DIRECTORY}/${name}`).length);
   assertEquals([files, diskBytes], [
-    names(world).length - EMPTY_FILES,
+    sizes.length,
     sizes.reduce((sum, size) => sum + size, 0),
   ]);
   await world.settle(engine.close());
@@ -446,7 +446,7 @@ Deno.test("bitcask: compaction removes the hint files of the segments that it re
     all.filter((name) => name.endsWith(".hint") && !all.includes(name.replace("hint", "seg"))),
     [],
   );
-  assertEquals(engine.stats().files, all.length - EMPTY_FILES);
+  assertEquals(engine.stats().files, all.filter(isDataFile).length);
   await world.settle(engine.close());
 });
 

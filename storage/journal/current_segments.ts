@@ -7,8 +7,8 @@
  * has lost a file looks much the same, so a segment counts as stale only if there is evidence:
  *
  * - The log of a store records its range (`segment_range.ts`). Both ends of the range only grow, so the highest range
- *   is the current one, and everything before it is stale. If a copy has dropped the empty file with the range, the
- *   record of a clean stop takes its place, or the manifest of an LSM store.
+ *   is the current one, and everything before it is stale. A restore breaks that order, which the file `range` reveals.
+ *   If a copy has dropped the empty file with the range, `range` takes its place, or the manifest of an LSM store.
  * - The other journals replace all their segments at once, by one that has their whole state. Their owner recognizes
  *   such a segment ({@link JournalOptions.supersedes}).
  *
@@ -21,12 +21,12 @@ import { EngineError } from "../engine/engine.ts";
 import { missingFile, wasDamaged } from "../engine/files.ts";
 import { sizeOf } from "../env/tree_disk.ts";
 import type { JournalOptions, JournalRecord } from "./options.ts";
-import { rangePath, readRanges, type SegmentRange } from "./segment_range.ts";
+import { rangePath, readRangeNote, readRanges, type SegmentRange } from "./segment_range.ts";
 import { listSegments, readHeader, readWritten, segmentPath } from "./segments.ts";
 
 type Place = Pick<
   JournalOptions,
-  "disk" | "directory" | "companion" | "recordsRange" | "supersedes" | "neededFrom" | "closedAt"
+  "disk" | "directory" | "companion" | "recordsRange" | "supersedes" | "neededFrom"
 >;
 
 export interface CurrentSegments {
@@ -48,7 +48,7 @@ export function requireSegments(place: Place): CurrentSegments {
   const { disk, directory, companion } = place;
   const { numbers, taken, obsoleteFiles } = listSegments(disk, directory, companion);
   const found = [...numbers, ...taken];
-  const range = findRange(place, Math.max(...found));
+  const range = findRange(place, found);
   const first = range?.first ?? findBase(place, numbers) ?? Math.min(...found);
   const last = Math.max(...found, range?.last ?? 0);
   const current = numbers.filter((number) => number >= first);
@@ -64,20 +64,27 @@ export function requireSegments(place: Place): CurrentSegments {
   return { numbers: current, stale: numbers.filter((number) => number < first), obsoleteFiles };
 }
 
-/** Returns the current range; null if none is recorded. `highest` is the highest segment in the directory. */
-function findRange({ disk, directory, closedAt }: Place, highest: number): SegmentRange | null {
+/** Returns the current range; null if none is recorded. `found` has the numbers of the directory's segments. */
+function findRange({ disk, directory }: Place, found: readonly number[]): SegmentRange | null {
   const ranges = readRanges(disk, directory);
-  const newest = ranges.at(-1);
-  // The range at the last close still holds, unless a later process has continued the log.
-  if (newest === undefined) return closedAt !== undefined && highest <= closedAt.last ? closedAt : null;
-  // If the node was restored or emptied between two copies, the highest range may be the stale one.
-  const contradicts = ({ first, last }: SegmentRange) =>
-    first > newest.first || (first === closedAt?.first && last === closedAt.last);
-  if (!ranges.slice(0, -1).some(contradicts)) return newest;
-  const paths = ranges.map((range) => rangePath(directory, range)).join(", ");
+  if (ranges.length === 1) return ranges[0]!;
+  const note = readRangeNote(disk, directory);
+  const newest = ranges.at(-1) ?? note;
+  if (newest === null) return null;
+  // If the node was restored or emptied between two copies, the higher ranges and segments are the stale ones.
+  const { first, last } = note ?? newest;
+  const higherRanges = ranges.filter((range) => range.first > first || range.last > last);
+  const higherSegments = found.filter((number) => number > last);
+  if (higherRanges.length === 0 && (ranges.length > 0 || higherSegments.length === 0)) return newest;
+  const paths = [
+    ...ranges.map((range) => rangePath(directory, range)),
+    ...higherSegments.map((number) => segmentPath(directory, number)),
+  ];
   throw new EngineError(
     "corrupt",
-    `${directory} has the segments of several copies, and it is unknown which are stale: ${paths}; ` +
+    `${directory} has the segments of several copies, and it is unknown which are stale: ${
+      paths.join(", ")
+    }; ` +
       `nothing was changed. To get rid of the stale files, ${COPY_AGAIN}`,
   );
 }

@@ -24,7 +24,7 @@ import { copySegments, makeCopy, refuseUnfinished } from "./copy.ts";
 import { recover, type Recovered } from "./open.ts";
 import type { JournalOptions, Replay, SegmentIdentity } from "./options.ts";
 import type { FoundDamage, FoundRecord } from "./reader.ts";
-import { writeRange } from "./segment_range.ts";
+import { writeRange, writeRangeNote } from "./segment_range.ts";
 import { readWritten, segmentPath } from "./segments.ts";
 import { Writer } from "./writer.ts";
 import { throwIfBug } from "../util/expected.ts";
@@ -99,12 +99,17 @@ export class Journal extends Writer {
 
   /** Records that the segments up to `last` exist. A failure is harmless, because it leaves the range narrower. */
   #extendRange(last: number): void {
-    const { disk, directory, recordsRange } = this.#options;
     try {
-      if (recordsRange) writeRange(disk, directory, this.oldest, last);
+      if (this.#options.recordsRange) this.#recordRange(last);
     } catch (error) {
       throwIfBug(error);
     }
+  }
+
+  #recordRange(last: number): void {
+    const { disk, directory } = this.#options;
+    writeRange(disk, directory, this.oldest, last);
+    writeRangeNote(disk, directory, { first: this.oldest, last });
   }
 
   pathOf(segment: number): string {
@@ -177,11 +182,11 @@ export class Journal extends Writer {
     this.#complete.delete(number);
     this.#completeBytes -= sizeBytes;
     for (const [released, held] of this.#holds) if (held === number) await released;
-    const { disk, directory, recordsRange } = this.#options;
+    const { disk, recordsRange } = this.#options;
     try {
       this.checkAttached();
       if (recordsRange) {
-        writeRange(disk, directory, this.oldest, this.written.number);
+        this.#recordRange(this.written.number);
         await this.#syncDirectory();
         this.checkAttached(); // the directory may have been replaced during the sync
       }
@@ -310,6 +315,6 @@ export class Journal extends Writer {
       this.#lock.release();
     }
     const { number: last, seed } = this.written;
-    this.#options.onClosed?.({ first: this.oldest, last, seed, recordsEnd: this.recordsEnd });
+    this.#options.onClosed?.({ last, seed, recordsEnd: this.recordsEnd });
   }
 }

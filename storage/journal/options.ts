@@ -6,7 +6,6 @@
 
 import type { Environment } from "../env/environment.ts";
 import type { SyncPolicy } from "../engine/engine.ts";
-import type { SegmentRange } from "./segment_range.ts";
 
 export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "random" | "log"> {
   readonly directory: string;
@@ -62,8 +61,10 @@ export interface SegmentIdentity {
   readonly sizeBytes: number;
 }
 
-/** The segments of a closed journal, and the position of its end. */
-export interface LogEnd extends SegmentRange {
+/** The position at which a closed journal ends. */
+export interface LogEnd {
+  /** The number of the last segment. */
+  readonly last: number;
   /** The seed of the last segment. A later process may rewrite the segment, which changes its seed and its offsets. */
   readonly seed: number;
   /** The offset at which the records of the last segment end, without the `END_RECORD` markers behind them. */

@@ -8,12 +8,21 @@
  * The range may be narrower than the log, but never wider: a segment enters it after the segment is durable, and leaves
  * it durably before the segment is removed. Without the file, only gaps are noticed until the next start creates it.
  *
+ * Copying a directory can drop that empty file, or leave the one of an older copy beside it. So the file `range`
+ * repeats the range. Its name never changes, so each copy replaces it. It is not synced, and is read only then.
+ *
  * @module
  */
 
+import { writeMarker } from "../engine/files.ts";
 import type { Disk } from "../env/environment.ts";
+import { decodeUtf8 } from "../util/bytes.ts";
+import { throwIfBug } from "../util/expected.ts";
 
 const NAME = /(?:^|\/)segments-(\d{1,10})-(\d{1,10})$/;
+/** The file `range` has its line twice, so that damage cannot turn it into another range. */
+const NOTE = /^(\d{10})-(\d{10})\n\1-\2\n$/;
+const NOTE_BYTES = 44;
 
 export function isRangeFile(path: string): boolean {
   return NAME.test(path);
@@ -43,4 +52,24 @@ export function writeRange(disk: Disk, directory: string, first: number, last: n
   const earlier = disk.list(directory).filter(isRangeFile).map((name) => `${directory}/${name}`);
   if (earlier.length === 0) disk.open(path, { write: true, create: true }).close();
   for (const old of earlier) if (old !== path) disk.rename(old, path);
+}
+
+/** Repeats the range in the file `range`. Ignores a failure, because a full disk must not stop a segment's removal. */
+export function writeRangeNote(disk: Disk, directory: string, { first, last }: SegmentRange): void {
+  const line = [first, last].map((number) => String(number).padStart(10, "0")).join("-");
+  try {
+    writeMarker(disk, `${directory}/range`, `${line}\n${line}`);
+  } catch (error) {
+    throwIfBug(error);
+  }
+}
+
+/** Returns the range in the file `range`; null if that file is missing or damaged. @throws {DiskError} */
+export function readRangeNote(disk: Disk, directory: string): SegmentRange | null {
+  if (!disk.exists(`${directory}/range`)) return null;
+  using file = disk.open(`${directory}/range`);
+  const bytes = new Uint8Array(NOTE_BYTES);
+  file.read(bytes, 0);
+  const match = NOTE.exec(decodeUtf8(bytes));
+  return match && { first: Number(match[1]), last: Number(match[2]) };
 }

@@ -8,6 +8,7 @@ import { CliWorld } from "../../../cli/testing/world.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
 import * as segmentsModule from "../../../storage/journal/current_segments.ts";
+import * as rangeModule from "../../../storage/journal/segment_range.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { BACKUP, backUp, lose, putBack } from "../helpers/backups.ts";
@@ -37,6 +38,10 @@ const MOMENTS = 9;
 
 const copyOver = (older: DiskSnapshot, newer: DiskSnapshot) => new Map([...older, ...newer]);
 const dropEmpty = (files: DiskSnapshot) => new Map([...files].filter(([, bytes]) => bytes?.length !== 0));
+/** Release 0.1.0 does not write the file `range`, so only the empty file has the range of its log. */
+const dropRanges = (files: DiskSnapshot) =>
+  new Map([...dropEmpty(files)].filter(([path]) => !path.endsWith("/range")));
+const keepAll = (files: DiskSnapshot) => files;
 const segmentsOf = (files: DiskSnapshot) => [...files.keys()].filter((path) => path.endsWith(".seg")).sort();
 
 /**
@@ -69,7 +74,7 @@ async function recordMoments(stage: Stage, acknowledged: Acknowledged): Promise<
 }
 
 /** Starts the node on each moment's files, copied over those of each earlier moment. Counts the outcomes. */
-async function sweep(engine: EngineName, dropsEmpty: boolean): Promise<{ opened: number; refused: number }> {
+async function sweep(engine: EngineName, drop: typeof keepAll): Promise<{ opened: number; refused: number }> {
   const counts = { opened: 0, refused: 0 };
   await withPast({ engine }, async (stage, past) => {
     const disk = stage.world.disk(NODE);
@@ -79,11 +84,11 @@ async function sweep(engine: EngineName, dropsEmpty: boolean): Promise<{ opened:
         const pair = `moment ${second} over moment ${first}`;
         const copy = copyOver(older.files, files);
         const stale = segmentsOf(copy).filter((path) => !files.has(path));
-        disk.restore(dropsEmpty ? dropEmpty(copy) : copy);
+        disk.restore(drop(copy));
         const refusal = await tryStart(stage);
         if (refusal !== null) {
           // Only a log without a recorded range can be in doubt.
-          assert(dropsEmpty && second % 4 !== 3, `${pair}: ${refusal}`);
+          assert(drop === dropRanges, `${pair}: ${refusal}`);
           const named = refusal.match(/may be stale.*: (.*)\. In that case/)![1]!.split(", ");
           assert(named.every((path) => stale.includes(path)), `${pair}: ${refusal}`);
           counts.refused++;
@@ -93,7 +98,7 @@ async function sweep(engine: EngineName, dropsEmpty: boolean): Promise<{ opened:
         assertEquals(await problemsOf(stage), ["under-replicated"], `${pair} is reported`);
         assertEquals((await statusOf(stage, 0)).store.damage, 0, `${pair} counts as damaged`);
         const left = await end(stage, "kill");
-        if (!dropsEmpty) assertEquals(stale.filter((path) => left.has(path)), [], pair);
+        if (drop === keepAll) assertEquals(stale.filter((path) => left.has(path)), [], pair);
         counts.opened++;
       }
     }
@@ -101,32 +106,53 @@ async function sweep(engine: EngineName, dropsEmpty: boolean): Promise<{ opened:
   return counts;
 }
 
+/** Copies the files of a node that was restored or emptied over a copy from before, whose log has gone further. */
+function copyAcrossReset(engine: EngineName): Promise<void> {
+  return withPast({ engine }, async (stage) => {
+    const { cluster, world } = stage;
+    const disk = world.disk(NODE);
+    await backUp(stage, 0);
+    const client = await cluster.connect();
+    await writePast(client);
+    await client.close();
+    const older = await end(stage, "kill");
+    await cluster.start(0);
+    lose(stage, 0);
+    await putBack(stage, 0, false);
+    const newer: Record<string, DiskSnapshot> = { "restored": disk.snapshot() };
+    for (const reset of ["restored", "emptied"]) {
+      if (reset === "emptied") disk.restore(new Map());
+      for (const how of ["kill", "stop"] as const) {
+        await cluster.start(0);
+        newer[`${reset}, then a ${how}`] = await end(stage, how);
+      }
+    }
+    for (const [name, files] of Object.entries(newer)) {
+      for (const drop of [keepAll, dropEmpty]) {
+        disk.restore(drop(copyOver(older, files)));
+        const refusal = await tryStart(stage) ?? "it starts";
+        assertMatch(refusal, /unknown which are stale: .*\.seg.*rsync --delete/, `${name}: ${refusal}`);
+      }
+    }
+  });
+}
+
 for (const engine of ENGINES) {
   Deno.test(`a directory that was copied over an older copy opens with exactly its current keys (${engine})`, async () => {
-    assertEquals(await sweep(engine, false), { opened: MOMENTS * (MOMENTS - 1) / 2, refused: 0 });
+    for (const drop of [keepAll, dropEmpty]) {
+      assertEquals(await sweep(engine, drop), { opened: MOMENTS * (MOMENTS - 1) / 2, refused: 0 });
+    }
   });
 
-  Deno.test(`if such a copy also drops empty files, the node opens, or names the stale files (${engine})`, async (test) => {
-    const counts = await sweep(engine, true);
+  Deno.test(`if such a copy has no record of its range, the node opens, or names the stale files (${engine})`, async (test) => {
+    const counts = await sweep(engine, dropRanges);
     // The manifest of an LSM store says where its log begins.
     assertEquals([counts.opened > 0, counts.refused > 0], [true, engine !== "lsm"]);
     await test.step(JSON.stringify(counts), () => {});
   });
 
-  Deno.test(`a node that was restored between two copies does not open the older copy's keys (${engine})`, () =>
-    withPast({ engine }, async (stage) => {
-      await backUp(stage, 0);
-      const client = await stage.cluster.connect();
-      await writePast(client);
-      await client.close();
-      const older = await end(stage, "kill");
-      await stage.cluster.start(0);
-      lose(stage, 0);
-      await putBack(stage, 0, false);
-      await stage.cluster.start(0);
-      stage.world.disk(NODE).restore(copyOver(older, await end(stage)));
-      assertMatch(await tryStart(stage) ?? "", /unknown which are stale: .*segments-.*rsync --delete/);
-    }));
+  Deno.test(`a node that was restored or emptied between two copies refuses the older copy's keys (${engine})`, () =>
+    copyAcrossReset(engine));
 
   Deno.test(`a member opens a copy over an older copy of its hint store (${engine})`, () =>
     withPast({ engine, nodes: 4 }, async (stage) => {
@@ -188,5 +214,13 @@ testWithSubstitutes("planted bug: stale segments are replayed; the sweep finds i
       return { numbers: place.recordsRange ? [...stale, ...numbers] : numbers, stale: [], obsoleteFiles };
     },
   }));
-  await assertRejects(() => sweep("memory", false), Error, "over moment");
+  await assertRejects(() => sweep("memory", keepAll), Error, "over moment");
 });
+
+testWithSubstitutes(
+  "planted bug: the highest range always counts; a restored node opens older keys",
+  async () => {
+    substitute(rangeModule, () => ({ readRangeNote: () => null }));
+    await assertRejects(() => copyAcrossReset("bitcask"), Error, "it starts");
+  },
+);

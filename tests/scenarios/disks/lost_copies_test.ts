@@ -48,9 +48,10 @@ Deno.test("if all members lose their stores, each reports it across restarts, un
     await stage.sleep(2_000);
     await startAll(stage, killAll(stage, 3));
     await stage.sleep(WARM_MS);
-    const { code, output } = await denamo(stage, "backup --all /all");
+    const { code, output } = await denamo(stage, "backup --all /all", 0, true);
     assertEquals(code, 8, output);
     assertMatch(output, /has lost data that had no other replica/);
+    assertMatch(output, /3 of 3 members backed up: the data that the cluster has lost is missing\n/);
     for (const index of ALL) {
       assertEquals(await listReporting(stage, 3), ALL);
       assert((await denamo(stage, "health --strict")).code !== 0);

@@ -129,7 +129,7 @@ for (const engine of DISK_ENGINES) {
   testWithSubstitutes(
     `planted bug: only gaps in the log are noticed; the sweep finds a silent loss (${engine})`,
     async () => {
-      substitute(rangeModule, () => ({ readRanges: () => [] }));
+      substitute(rangeModule, () => ({ readRanges: () => [], readRangeNote: () => null }));
       await assertRejects(() => sweep(engine, "kill"), Error, "data is lost silently");
     },
   );

@@ -21,9 +21,10 @@ export async function denamo(
   { world }: Stage,
   line: string,
   index = 0,
+  interactive = false,
 ): Promise<{ code: number; output: string }> {
   const environment = world.environment(nodeName(index));
-  const cli = new CliWorld({ environment });
+  const cli = new CliWorld({ environment, interactive });
   const own = `${nodeName(index)}.invalid:3001`;
   cli.connect = (address) =>
     Client.connect(String(address).includes(".invalid") ? address : own, { environment, discover: false });
