@@ -16,12 +16,15 @@ export class WatchTable<W> {
   /** Adds an entry, or renews its lease. A full table ignores a new entry. */
   add(key: Uint8Array, watcher: W, now: number): void {
     const name = decodeLatin1(key);
-    const leases = this.#keys.get(name) ?? new Map<W, number>();
-    if (!leases.has(watcher)) {
+    const leases = this.#keys.get(name);
+    if (!leases?.has(watcher)) {
       if (this.size >= LIMITS.watchEntries) return;
       this.size++;
     }
-    this.#keys.set(name, leases.set(watcher, now + LIMITS.watchLeaseMs));
+    // V8 stores a small integer in place, whereas each fraction would be an object that lives until the next renewal.
+    const endsAt = Math.ceil(now) + LIMITS.watchLeaseMs;
+    if (leases === undefined) this.#keys.set(name, new Map([[watcher, endsAt]]));
+    else leases.set(watcher, endsAt);
   }
 
   /** Removes the entries of a key, and returns their watchers. */

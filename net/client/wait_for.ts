@@ -15,14 +15,14 @@ export function waitFor(
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve("aborted");
     const end = (how: "done" | "late" | "aborted") => {
-      timer.cancel();
+      timer?.cancel();
       stopListening();
       if (how !== "done") withdraw?.();
       resolve(how);
     };
     const withdraw = start(() => end("done"));
     if (withdraw === null) return resolve("done");
-    const timer = clock.after(until - clock.now(), () => end("late"));
+    const timer = until === Infinity ? null : clock.after(until - clock.now(), () => end("late"));
     const stopListening = onAbort(signal, () => end("aborted"));
   });
 }

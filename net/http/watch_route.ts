@@ -7,6 +7,7 @@ import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { KeyWatch } from "../client/watch.ts";
+import { WatchGroups } from "../client/watch_groups.ts";
 import { event, eventStream, STREAM } from "./event_routes.ts";
 import { failed, HttpError, type SendText, shownFailure } from "./http_message.ts";
 import { parseKey, valuesJson } from "./key_routes.ts";
@@ -18,6 +19,8 @@ import { type ConvertingCall, formatWithinBudget } from "./conversion.ts";
 const MAX_FAILURES = 3;
 /** An empty server-sent-events comment, which clients ignore. It keeps the connection from timing out as idle. */
 const UNCHANGED = ":\n\n";
+/** This many watches read their keys at the same time. Each also writes to its socket, so the groups are small. */
+const GROUP_SIZE = 32;
 const TOO_MANY = definiteFailure(
   "overloaded",
   `this node has ${LIMITS.httpWatches} watches over HTTP, which is the limit; try another node`,
@@ -28,6 +31,9 @@ export function watchRoute(
   { environment, crash }: Pick<NodeContext, "environment" | "crash">,
 ): Route {
   let open = 0;
+  const groups = new WatchGroups<KeyWatch>(environment, GROUP_SIZE, (group) => {
+    for (const watch of group) watch.onNotice();
+  });
   return route("GET /v1/watch/{key}", {
     operationId: "watchKey",
     summary: "Follow a key",
@@ -44,13 +50,16 @@ export function watchRoute(
       if (refusal !== null) return failed(refusal);
       return eventStream((send, end) => {
         const watch: KeyWatch = new KeyWatch(
+          key,
           () => kv.ask(user, { kind: "watch", key, watcher: watch }, request.hold, request),
           environment,
         );
         open++;
+        groups.add(watch);
         follow({ request, scheduler }, watch, send).then(end, crash);
         return () => {
           open--;
+          groups.delete(watch);
           watch.stop();
         };
       });

@@ -14,12 +14,23 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../wire/messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../wire/messages/key_messages.ts";
+import {
+  CHANGE,
+  CHANGED,
+  DONE,
+  FAILED,
+  GET,
+  GOT,
+  NOTICE,
+  PUT,
+  RENEW,
+  RENEWED,
+} from "../wire/messages/key_messages.ts";
 
 /** All messages. */
 export const MESSAGES: readonly Message<never>[] = [
   ...[HELLO, WELCOME, REFUSED, PING, PONG, ABOUT],
-  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE],
+  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE, RENEW, RENEWED],
   ...[READ, READ_ANSWER, WRITE, WRITE_ANSWER, KEEP, READ_HINT, STORED, PROBE, PROBED, APPLY, APPLIED],
   ...[CONTROL, CONTROL_REPLY, ADMIN, ADMIN_REPLY],
 ] as unknown as readonly Message<never>[];

@@ -1,5 +1,5 @@
 /**
- * Keeps an atomic change from a node whose release does not know it. Such a node would close the connection, and with
+ * Keeps a request from a node whose release does not know it. Such a node would close the connection, and with
  * it fail the other calls in flight. The sender checks this for each connection, because only the handshake tells which
  * version is running at the other end now.
  */
@@ -11,6 +11,14 @@ import type { Channel } from "./channel.ts";
 
 /** The minor version of the protocol that added the change `overwrite`. */
 const OVERWRITE_MINOR = 1;
+/** The minor version of the protocol that added the message `renew`. */
+const RENEW_MINOR = 1;
+const CANNOT_RENEW = definiteFailure("unavailable", "the node's release cannot renew watches");
+
+/** Returns a failure if the node that `channel` leads to is too old for the message `renew`; otherwise null. */
+export function refuseRenewalIfTooOld(channel: Channel): Failure | null {
+  return channel.writer.minor >= RENEW_MINOR ? null : CANNOT_RENEW;
+}
 
 /** Returns a failure if the node at `address`, which `channel` leads to, is too old for `change`; otherwise null. */
 export function refuseIfTooOld(

@@ -31,7 +31,18 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../wire/messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../../wire/messages/key_messages.ts";
+import {
+  CHANGE,
+  CHANGED,
+  DONE,
+  FAILED,
+  GET,
+  GOT,
+  NOTICE,
+  PUT,
+  RENEW,
+  RENEWED,
+} from "../../wire/messages/key_messages.ts";
 
 /** What happened to a message in transit. */
 export type MessageFate =
@@ -142,6 +153,8 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
   reading(CHANGE, ({ key, change }) => ({ key: decodeUtf8(key), text: change.kind, asks: "request" })),
   reading(CHANGED, ({ isWritten }) => ({ text: isWritten ? "written" : "not written", answers: "request" })),
   reading(NOTICE, ({ key }) => ({ key: decodeUtf8(key) })),
+  reading(RENEW, ({ length }) => ({ text: `${length} watches` })),
+  reading(RENEWED, ({ isUnchanged }) => ({ text: `${isUnchanged.filter(Boolean).length} unchanged` })),
   reading(READ, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
   reading(READ_ANSWER, (answer) => ({
     text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,

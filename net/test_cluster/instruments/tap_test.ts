@@ -22,7 +22,18 @@ import {
   WRITE,
   WRITE_ANSWER,
 } from "../../wire/messages/replicas.ts";
-import { CHANGE, CHANGED, DONE, FAILED, GET, GOT, NOTICE, PUT } from "../../wire/messages/key_messages.ts";
+import {
+  CHANGE,
+  CHANGED,
+  DONE,
+  FAILED,
+  GET,
+  GOT,
+  NOTICE,
+  PUT,
+  RENEW,
+  RENEWED,
+} from "../../wire/messages/key_messages.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 
 function frameOf<T>(message: Message<T>, body: T, number = 0): Uint8Array<ArrayBuffer> {
@@ -138,6 +149,8 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["n1>n2", frameOf(APPLY, routed, 5), "apply key1 read"],
   ["n2>n1", frameOf(APPLIED, { ...failure, declined: "full" }, 5), "applied key1 declined: full"],
   ["n1>c", frameOf(NOTICE, { key }), "notice key1"],
+  ["c>n1", frameOf(RENEW, [{ key, state: "" }, { key, state: "old" }], 6), "renew 2 watches"],
+  ["n1>c", frameOf(RENEWED, { ok: true, isUnchanged: [true, false] }, 6), "renewed 1 unchanged"],
   ["n2>n1", frameOf(WRITE, { ...place, gcRound: 0, key, object: value }), "write key1 (repair)"],
   [
     "n1>n2",

@@ -12,6 +12,9 @@ import {
 } from "../../../actors/messages/coordinator_protocol.ts";
 import { clientChange } from "../../../actors/dynamo/atomic/change_layout.ts";
 import {
+  array,
+  boolean,
+  checked,
   constant,
   flag,
   instant,
@@ -22,11 +25,13 @@ import {
   rest,
   sized,
   struct,
+  text,
   u16,
   u32,
   u64,
   u8,
 } from "../../../storage/util/binary.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { message } from "./message.ts";
 
 export const GET = message(16, "get", getBody);
@@ -40,6 +45,18 @@ export const FAILED = message(20, "failed", failure);
 
 /** Notifies a client that a key may have been written since the client read it with the `isWatched` flag. */
 export const NOTICE = message(23, "notice", struct({ key: rest }));
+
+const idleWatch = struct({ key: sized(u16), state: text(u16) });
+/** A watched key, and the fingerprint of the state that the client has (`net/client/watch.ts`). */
+export type IdleWatch = LaidOut<typeof idleWatch>;
+const watchCount = checked(u16, (count) => count <= LIMITS.renewedWatches, "too many watches");
+
+/** Asks whether watched keys have changed, and renews the requests for their notices. */
+export const RENEW = message(24, "renew", array(watchCount, idleWatch));
+const renewed = struct({ ok: constant(true), isUnchanged: array(watchCount, boolean) });
+/** For each watch of a `renew`, whether its key is known to be unchanged. */
+export type Renewal = LaidOut<typeof renewed>;
+export const RENEWED = message(25, "renewed", renewed);
 
 export type ClientChange = LaidOut<typeof clientChange>;
 

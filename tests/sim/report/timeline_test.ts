@@ -41,6 +41,8 @@ const RARE = [
   "apply",
   "applied",
   "notice",
+  "renew",
+  "renewed",
 ];
 
 /** Returns the parts of a history that are missing in its timeline. */
