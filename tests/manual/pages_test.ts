@@ -27,3 +27,9 @@ Deno.test("the sidebar has the parts and the pages of the manual's contents", ()
   const contents = collectPages((path) => FILES[path]!).pages.get("index.md")!;
   assertEquals(readSidebar(contents), [{ text: "Start", items: [{ text: "One", link: "/start/a.md" }] }]);
 });
+
+Deno.test("a comment for the site replaces the paragraph after it, and nothing else", () => {
+  const readme = "One.\n\n<!-- On the site: Open it. -->\n\nBuild it\nyourself.\n\nTwo.\n";
+  const { pages } = collectPages((path) => path === "README.md" ? readme : FILES[path]!);
+  assert(pages.get("source/README.md")!.endsWith("---\nOne.\n\nOpen it.\n\nTwo.\n"));
+});

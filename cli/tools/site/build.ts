@@ -5,13 +5,14 @@
  * file of `vitepress/`. No other task downloads VitePress.
  */
 
-import { cpSync, globSync, readdirSync, rmSync } from "node:fs";
+import { cpSync, readdirSync, rmSync } from "node:fs";
 import { dirname, extname, join, posix } from "node:path";
 import { fileURLToPath } from "node:url";
 import { booleanFlag, describeFlags, isHelp, optional, parseFlags, withDefault } from "../../common/flags.ts";
 import * as kind from "../../common/kinds.ts";
 import denoJson from "../../../deno.json" with { type: "json" };
 import { buildPlayground } from "../playground/build.ts";
+import { adaptApiReference, listExports } from "./api_reference.ts";
 import { collectPages, readSidebar } from "./pages.ts";
 
 const ROOT = fileURLToPath(new URL("../../../", import.meta.url));
@@ -25,6 +26,9 @@ const COPIES = {
   "pages/public/playground.webp": "cli/learn/pictures/playground.webp",
 };
 
+/** The page of the manual that gets the list of all exports. */
+const API_PAGE = "reference/api.md";
+
 function read(path: string): string | string[] {
   const file = join(ROOT, path);
   return Deno.statSync(file).isDirectory ? readdirSync(file).sort() : Deno.readTextFileSync(file);
@@ -35,15 +39,10 @@ async function runDeno(cwd: string, ...args: string[]): Promise<void> {
   if (!success) throw new Error(`deno ${args.join(" ")} has failed:\n${new TextDecoder().decode(stderr)}`);
 }
 
-/** `deno doc` has no option for a link to the rest of the site, so each page gets one afterwards. */
 async function buildApiReference(folder: string, base: string): Promise<void> {
   const flags = ["--quiet", "--html", "--name=denamo", `--output=${folder}`];
   await runDeno(ROOT, "doc", ...flags, ...Object.values(denoJson.exports));
-  const link = `<a href="${base}" style="display: block; padding: 8px 16px">← Back to the manual</a>`;
-  for (const page of globSync("**/*.html", { cwd: folder })) {
-    const path = join(folder, page);
-    Deno.writeTextFileSync(path, Deno.readTextFileSync(path).replace("<body>", `<body>${link}`));
-  }
+  adaptApiReference(folder, base);
 }
 
 /**
@@ -64,11 +63,13 @@ export async function buildSite(out: string, base: string, repository?: string):
     const parts = contents.slice(contents.indexOf("\n## "));
     pages.set("index.md", `---\n${read("cli/tools/site/vitepress/home.yaml")}---\n${parts}`);
     for (const [place, path] of Object.entries(COPIES)) copy(place, path);
+    const api = join(folder, "pages/public/api");
+    await buildApiReference(api, base);
+    pages.set(API_PAGE, pages.get(API_PAGE)! + listExports(api, base));
     for (const [place, path] of pictures) copy(`pages/${place}`, path);
     for (const [place, text] of pages) write(`pages/${place}`, text);
     write("site.json", JSON.stringify({ base, repository, sidebar: readSidebar(contents) }));
     write("pages/public/playground.html", await buildPlayground({ manual: "./" }));
-    await buildApiReference(join(folder, "pages/public/api"), base);
     await runDeno(folder, "install", "--quiet", "--frozen");
     await runDeno(folder, "run", "--quiet", "--frozen", "-A", "vitepress", "build");
     rmSync(out, { recursive: true, force: true });

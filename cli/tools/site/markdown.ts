@@ -9,3 +9,11 @@ const CODE_OR_LINK = /^ *```.*?^ *```$|`[^`]*`|(?<=\]\(| src="| srcset=")(?!\w+:
 export function replaceLinks(text: string, replace: (path: string) => string): string {
   return text.replaceAll(CODE_OR_LINK, (code, path?: string) => path === undefined ? code : replace(path));
 }
+
+/**
+ * Replaces the paragraph after each comment `<!-- On the site: TEXT -->` with that text. This lets a document link to
+ * pages that exist only on the site, and tell other readers how to build them.
+ */
+export function withSiteParagraphs(text: string): string {
+  return text.replaceAll(/^<!-- On the site: (.*) -->\n\n(?:.+\n)+/gm, "$1\n");
+}

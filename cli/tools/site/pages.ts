@@ -7,7 +7,7 @@
  */
 
 import { posix } from "node:path";
-import { replaceLinks } from "./markdown.ts";
+import { replaceLinks, withSiteParagraphs } from "./markdown.ts";
 
 const MANUAL = "cli/docs/";
 const CONTENTS = `${MANUAL}README.md`;
@@ -32,7 +32,7 @@ function placeOf(path: string): string {
 
 function toMarkdown(path: string, content: string | string[]): string {
   if (Array.isArray(content)) return `# ${path}/\n\n${content.map((name) => `- \`${name}\`\n`).join("")}`;
-  if (path.endsWith(".md")) return content;
+  if (path.endsWith(".md")) return withSiteParagraphs(content);
   const language = /\.(ts|js|json|ya?ml)$/.exec(path)?.[1] ?? "text";
   return `# ${path}\n\n~~~~${language}\n${content}~~~~\n`;
 }

@@ -1,7 +1,8 @@
 /** Builds the site below a base path, as GitHub Pages serves it, and visits it. */
 
 import { existsSync, globSync } from "node:fs";
-import { chromium } from "playwright-core";
+import { type Browser, chromium, type Locator, type Page } from "playwright-core";
+import denoJson from "../../../deno.json" with { type: "json" };
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { CHROMIUM } from "../../real_processes/helpers/chromium.ts";
 import { Scratch } from "../../real_processes/helpers/harness.ts";
@@ -9,6 +10,8 @@ import { buildSite, serveSite } from "../../../cli/tools/site/build.ts";
 
 const BASE = "/denamo/";
 const REPOSITORY = "https://github.com/example/denamo";
+const PHONE = 390;
+const LAPTOP = 1280;
 const WORDS = ["consistency", "eventual", "idempotent", "split brain", "NTP", "SSD", "troubleshooting"];
 
 /** Returns the links, anchors and pictures that lead nowhere. The pages of `deno doc` count only as targets. */
@@ -28,24 +31,61 @@ function findDeadLinks(folder: string): string[] {
   );
 }
 
-Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, async (test) => {
-  using scratch = new Scratch();
-  await buildSite(scratch.path, BASE, REPOSITORY);
-  await test.step("no link is dead", () => assertEquals(findDeadLinks(scratch.path), []));
+/** Returns each distinct match of the pattern's group in the pages of the API reference. */
+function findInApiPages(folder: string, pattern: RegExp): string[] {
+  const texts = globSync(`${folder}/api/**/*.html`).map((page) => Deno.readTextFileSync(page));
+  assert(texts.length > 100, "the pages were listed");
+  return [...new Set(texts.flatMap((text) => Array.from(text.matchAll(pattern), ([, found]) => found!)))]
+    .sort();
+}
 
-  await using server = serveSite(scratch.path, BASE);
-  await using browser = await chromium.launch({ executablePath: CHROMIUM!, args: ["--no-sandbox"] });
-  const home = `http://127.0.0.1:${server.addr.port}${BASE}`;
-  const page = await browser.newPage();
-  const errors: string[] = [];
-  page.on("pageerror", (error) => errors.push(String(error)));
-  page.on("response", (response) => response.status() >= 400 && errors.push(response.url()));
-  const goHome = async () => {
-    await page.goto(home);
-    await page.waitForFunction("document.querySelector('#app').__vue_app__ !== undefined");
-  };
+/** A browser tab on the site. `errors` collects exceptions, missing files and requests to other hosts. */
+class Visitor {
+  readonly errors: string[] = [];
 
-  await goHome();
+  private constructor(readonly page: Page, readonly home: string) {
+    page.on("pageerror", (error) => this.errors.push(String(error)));
+    page.on("response", (response) => response.status() >= 400 && this.errors.push(response.url()));
+  }
+
+  static async start(browser: Browser, home: string): Promise<Visitor> {
+    const page = await browser.newPage({ permissions: ["clipboard-read", "clipboard-write"] });
+    const visitor = new Visitor(page, home);
+    await page.route((url) => url.origin !== new URL(home).origin, (route) => {
+      visitor.errors.push(route.request().url());
+      return route.abort();
+    });
+    return visitor;
+  }
+
+  /** Opens a page in a window of this width, and waits until its scripts respond. */
+  async open(path: string, width = LAPTOP): Promise<void> {
+    await this.page.setViewportSize({ width, height: 900 });
+    await this.page.goto(this.home + path);
+    if (path.startsWith("api/")) return;
+    await this.page.waitForFunction("document.querySelector('#app').__vue_app__ !== undefined");
+  }
+
+  /** Types into the manual's search, and returns the first result. */
+  async search(words: string): Promise<Locator> {
+    await this.page.getByRole("button", { name: "Search" }).click();
+    await this.page.locator("#localsearch-input").fill(words);
+    return this.page.locator(".VPLocalSearchBox .result").first();
+  }
+
+  async expectFocusOn(selector: string): Promise<void> {
+    await this.page.waitForFunction(`document.activeElement.matches(${JSON.stringify(selector)})`);
+  }
+
+  /** Returns how many pixels the page is wider than its window. */
+  overflow(): Promise<number> {
+    return this.page.evaluate("document.documentElement.scrollWidth - document.documentElement.clientWidth");
+  }
+}
+
+async function testManual(test: Deno.TestContext, visitor: Visitor): Promise<void> {
+  const { page, home } = visitor;
+  await visitor.open("");
   await test.step("the menu links to the repository and to its releases", async () => {
     for (const link of [REPOSITORY, `${REPOSITORY}/releases`]) {
       assertEquals(await page.locator(`.VPNavBarMenu a[href="${link}"]`).count(), 1);
@@ -53,24 +93,58 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
   });
   for (const word of WORDS) {
     await test.step(`the first result of a search for "${word}" has these words`, async () => {
-      await page.getByRole("button", { name: "Search" }).click();
-      await page.locator("#localsearch-input").fill(word);
-      const result = page.locator(".VPLocalSearchBox .result").first();
+      const result = await visitor.search(word);
       const target = new URL((await result.getAttribute("href"))!, home);
       await result.click();
       await page.waitForURL(target.href);
       await page.locator("main", { hasText: word }).waitFor();
     });
   }
+  await test.step("the tables of the internals fit on a laptop and on a phone", async () => {
+    for (const name of ["actors", "calls", "invariants", "waits"]) {
+      await visitor.open(`internals/${name}.html`);
+      for (const width of [1440, PHONE]) {
+        await page.setViewportSize({ width, height: 900 });
+        const fits =
+          "[...document.querySelectorAll('table')].every((table) => table.scrollWidth <= table.clientWidth)";
+        assert(await page.evaluate(fits), `${name} at ${width} pixels`);
+      }
+    }
+  });
+  await test.step("both diagrams of the request paths are pictures, and do not widen a phone's page", async () => {
+    await visitor.open("internals/calls.html", PHONE);
+    assertEquals(await page.getByText("sequenceDiagram").count(), 0);
+    for (const label of ["done, with a new context", "only without a valid term"]) {
+      assert(await page.locator("main svg text", { hasText: label }).isVisible(), label);
+    }
+    assertEquals(await visitor.overflow(), 0);
+  });
+  await test.step("the button and a selection copy only the commands of a console block", async () => {
+    await visitor.open("start/quick-start.html");
+    const commands = "deno task denamo set foo bar\ndeno task denamo get foo -p 3002";
+    const block = page.locator("div.language-console");
+    assert((await block.locator("code").innerText()).startsWith("$ deno task denamo set foo bar\nOK\n$ "));
+    await block.locator("button.copy").press("Enter");
+    await block.locator("button.copied").waitFor();
+    assertEquals(await page.evaluate("navigator.clipboard.readText()"), commands);
+    await page.evaluate("getSelection().selectAllChildren(document.querySelector('.language-console code'))");
+    assertEquals(await page.evaluate("getSelection().toString().trim()"), commands);
+  });
+}
+
+async function testLinksBetweenParts(test: Deno.TestContext, visitor: Visitor): Promise<void> {
+  const { page, home } = visitor;
+  const expectOtherPart = (title: string) =>
+    page.waitForFunction(`!document.querySelector(".VPNav") && document.title.includes("${title}")`);
   await test.step("the menu leads to the API reference and to the playground", async () => {
     for (const [name, title] of [["API", "documentation"], ["Playground", "Dynamo"]] as const) {
-      await goHome();
+      await visitor.open("");
       await page.locator(".VPNavBarMenu").getByRole("link", { name }).click();
-      await page.waitForFunction(`!document.querySelector(".VPNav") && document.title.includes("${title}")`);
+      await expectOtherPart(title);
     }
   });
   await test.step("the API reference leads back to the manual", async () => {
-    await page.goto(`${home}api/all_symbols.html`);
+    await visitor.open("api/all_symbols.html");
     await page.getByRole("link", { name: "Back to the manual" }).click();
     await page.waitForURL(home);
   });
@@ -79,16 +153,130 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
     await page.getByRole("link", { name: "manual" }).click({ timeout: 120_000 });
     await page.waitForURL(home);
   });
-  await test.step("the tables of the internals fit on a laptop and on a phone", async () => {
-    for (const name of ["actors", "calls", "invariants", "waits"]) {
-      await page.goto(`${home}internals/${name}.html`);
-      for (const width of [1440, 390]) {
-        await page.setViewportSize({ width, height: 900 });
-        const fits =
-          "[...document.querySelectorAll('table')].every((table) => table.scrollWidth <= table.clientWidth)";
-        assert(await page.evaluate(fits), `${name} at ${width} pixels`);
+  await test.step("the page on learning links to the playground, and does not ask for a build", async () => {
+    await visitor.open("source/LEARN.html");
+    assertEquals(await page.getByText("deno task playground").count(), 0);
+    await page.getByRole("link", { name: "Open the playground" }).click();
+    await expectOtherPart("Dynamo");
+  });
+  await test.step("the page on the client leads to the API reference", async () => {
+    await visitor.open("develop/client.html");
+    await page.locator("main").getByRole("link", { name: "the API reference" }).click();
+    await page.waitForURL(`${home}reference/api.html`);
+    await page.locator("main").getByRole("link", { name: "The API reference" }).click();
+    await expectOtherPart("documentation");
+  });
+  for (const name of ["UpdateOptions", "addressOf"]) {
+    await test.step(`the manual's search finds ${name} in the API`, async () => {
+      await visitor.open("");
+      await visitor.search(name);
+      await page.locator('.result[href*="reference/api.html"]').first().click();
+      await page.locator("h3:focus + p").getByRole("link", { name, exact: true }).click();
+      await expectOtherPart(name);
+    });
+  }
+}
+
+async function testApiReference(test: Deno.TestContext, visitor: Visitor): Promise<void> {
+  const { page, home } = visitor;
+  await test.step("the API reference is not wider than a phone or a laptop", async () => {
+    for (
+      const path of [
+        "index",
+        "all_symbols",
+        "client/index",
+        "testing/index",
+        "~/Client",
+        "node/~/NodeOptions",
+      ]
+    ) {
+      for (const width of [PHONE, LAPTOP]) {
+        await visitor.open(`api/${path}.html`, width);
+        assertEquals(await visitor.overflow(), 0, `${path} at ${width} pixels`);
       }
     }
   });
-  assertEquals(errors, []);
+  await test.step("on a phone, the breadcrumb of the API reference ends above the title", async () => {
+    for (const path of ["client/~/UpdateAtomicallyOptions", "~/Client.prototype.updateAtomically"]) {
+      await visitor.open(`api/${path}.html`, PHONE);
+      const breadcrumb = (await page.locator(".breadcrumbs li").last().boundingBox())!;
+      const title = (await page.locator(".symbolTitle").first().boundingBox())!;
+      assert(breadcrumb.y + breadcrumb.height <= title.y, path);
+    }
+  });
+  await test.step("the search of the API reference leads from a class to another page", async () => {
+    await visitor.open("api/~/Client.html");
+    await page.locator("#searchbar").fill("UpdateOptions");
+    const link = await page.locator("#searchResults a").first().getAttribute("href");
+    assertEquals(new URL(link!, page.url()).href, `${home}api/client/~/UpdateOptions.html`);
+  });
+  await test.step("Escape closes the search results of the API reference", async () => {
+    await visitor.open("api/index.html");
+    await page.locator("#searchbar").fill("Client");
+    await page.locator("#searchResults a").first().press("Escape");
+    await page.locator("#content").waitFor();
+    await visitor.expectFocusOn("#searchbar");
+  });
+}
+
+async function testKeyboard(test: Deno.TestContext, visitor: Visitor): Promise<void> {
+  const { page } = visitor;
+  const menus = [
+    ["the search", LAPTOP, "#local-search button", "#localsearch-input"],
+    ["the menu of GitHub links", LAPTOP, ".VPNavBarMenu .VPFlyout > button", ".VPNavBarMenu .VPMenu a"],
+    ["a phone's menu", PHONE, ".VPNavBarHamburger", ".VPNavScreen a"],
+    ["a phone's sidebar", PHONE, ".VPLocalNav button.menu", ".VPSidebar .VPLink"],
+    ["a phone's outline", PHONE, ".VPLocalNavOutlineDropdown > button", ".VPLocalNavOutlineDropdown a"],
+  ] as const;
+  for (const [name, width, button, content] of menus) {
+    await test.step(`Escape hides ${name}, and returns the focus to its button`, async () => {
+      await visitor.open("develop/client.html", width);
+      await page.mouse.move(0, 899); // a menu stays open while the pointer is on it
+      await page.locator(button).press("Enter");
+      const inside = page.locator(content).first();
+      await inside.waitFor();
+      await inside.press("Escape");
+      await inside.waitFor({ state: "hidden" });
+      await visitor.expectFocusOn(button);
+    });
+  }
+  await test.step("a search result moves the focus to its heading, on another page and on the same one", async () => {
+    await visitor.open("");
+    for (const words of ["RedisShake", "RDB file"]) {
+      const result = await visitor.search(words);
+      const { hash } = new URL((await result.getAttribute("href"))!, visitor.home);
+      await result.click();
+      await visitor.expectFocusOn(hash);
+    }
+  });
+  await test.step("a copy button keeps the focus", async () => {
+    await visitor.open("start/quick-start.html");
+    await page.locator("button.copy").first().press("Enter");
+    await page.locator("button.copied").waitFor();
+    await page.locator("button.copied").waitFor({ state: "detached" });
+    await visitor.expectFocusOn("button.copy");
+  });
+}
+
+Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, async (test) => {
+  using scratch = new Scratch();
+  await buildSite(scratch.path, BASE, REPOSITORY);
+  await test.step("no link is dead", () => assertEquals(findDeadLinks(scratch.path), []));
+  await test.step("the API reference imports from the package's entry points", () => {
+    const entries = Object.keys(denoJson.exports).map((entry) => denoJson.name + entry.slice(1));
+    const imported = findInApiPages(scratch.path, / from &quot;(.*?)&quot;;/g);
+    assertEquals(imported, [...entries, "@std/assert"].sort());
+  });
+  await test.step("the API reference does not link to the files of the machine that has built it", () => {
+    assertEquals(findInApiPages(scratch.path, /href="(file:.*?)"/g), []);
+  });
+
+  await using server = serveSite(scratch.path, BASE);
+  await using browser = await chromium.launch({ executablePath: CHROMIUM!, args: ["--no-sandbox"] });
+  const visitor = await Visitor.start(browser, `http://127.0.0.1:${server.addr.port}${BASE}`);
+  await testManual(test, visitor);
+  await testLinksBetweenParts(test, visitor);
+  await testApiReference(test, visitor);
+  await testKeyboard(test, visitor);
+  assertEquals(visitor.errors, []);
 });

@@ -1,5 +1,6 @@
 // cli/tools/site/build.ts adds the pages, site.json, markdown.ts and colours.css to a copy of this folder.
 
+import { copyOnlyCommands, drawDiagrams } from "./code_blocks.mjs";
 import { toAnchor } from "./markdown.ts";
 
 const { base, repository, sidebar } = JSON.parse(Deno.readTextFileSync("site.json"));
@@ -29,7 +30,9 @@ export default {
     anchor: { slugify: toAnchor },
     theme: { light: "github-light-default", dark: "github-dark-default" },
     attrs: { disable: true },
+    codeTransformers: [copyOnlyCommands],
     config(markdown) {
+      markdown.use(drawDiagrams);
       markdown.renderer.rules.code_inline = (tokens, at) => {
         const { content } = tokens[at];
         const text = markdown.utils.escapeHtml(content);
