@@ -18,6 +18,7 @@ const COMPLETENESS_TESTS = [
   "cli/commands/view_commands_test.ts",
   "cli/common/options_type_test.ts",
   "cli/run_test.ts",
+  "net/http/metrics_test.ts",
   "net/redis/command_table_test.ts",
   "net/wire/protocol_md_test.ts",
   "tests/budgets/largest_input_test.ts",

@@ -14,8 +14,11 @@ interface Labelled {
 /** The value of a metric: a number, a histogram, or a number per set of labels. Null if the node lacks the metric. */
 type Value = number | null | Histogram | Labelled;
 
-/** Metrics by name. A name that ends with `_total` belongs to a counter, which only grows. */
-type Metrics = Readonly<Record<string, readonly [help: string, Value]>>;
+/** A counter only grows while the process runs, and its name must end with `_total`. A gauge can also fall. */
+type MetricType = "counter" | "gauge" | "histogram";
+
+/** Metrics by name. */
+export type Metrics = Readonly<Record<string, readonly [MetricType, help: string, Value]>>;
 
 const SEVERITIES = { healthy: 0, degraded: 1, failing: 2 } as const;
 
@@ -35,6 +38,7 @@ export function portMetrics(
     Object.entries(counts).map(([outcome, count]) => [operation, outcome, count] as const);
   return {
     denamo_requests_total: [
+      "counter",
       "Client requests to this node; the outcome is ok or the error code.",
       labelled(["operation", "outcome"], [
         ...outcomes("read", requests.reads),
@@ -42,27 +46,33 @@ export function portMetrics(
       ]),
     ],
     denamo_request_duration_seconds: [
+      "histogram",
       "Latency of client requests on this node.",
       requests.durations,
     ],
     denamo_shedding_load: [
+      "gauge",
       "1 if the cluster is overloaded and this node is throttling or rejecting client calls.",
       Number(admission.isShedding),
     ],
-    denamo_admission_waiting_calls: ["Calls queued by admission control.", admission.waiting],
+    denamo_admission_waiting_calls: ["gauge", "Calls queued by admission control.", admission.waiting],
     denamo_admission_limit_calls: [
+      "gauge",
       "Maximum number of concurrent calls that this node admits.",
       admission.maxInFlight,
     ],
     denamo_sibling_reads_total: [
+      "counter",
       "Reads that found siblings left by concurrent writes.",
       requests.siblings,
     ],
     denamo_internal_errors_total: [
+      "counter",
       "Calls that failed because of a bug in denamo. The log of this node has the details.",
       requests.internalErrors,
     ],
     denamo_event_loop_delay_seconds: [
+      "histogram",
       "Event loop delay: how late timers fire because the node is busy. Sampled ten times per second.",
       delays,
     ],
@@ -80,169 +90,257 @@ export function nodeMetrics(status: NodeStatus): Metrics {
   const ofActors = (value: (actor: NodeStatus["actors"][number]) => number) =>
     labelled(["actor"], actors.map((actor) => [actor.name, value(actor)]));
   return {
-    denamo_build_info: ["Always 1; the label is the version.", labelled(["version"], [[status.version, 1]])],
-    denamo_uptime_seconds: ["Time since the node started.", seconds(status.uptimeMs)],
+    denamo_build_info: [
+      "gauge",
+      "Always 1; the label is the version.",
+      labelled(["version"], [[status.version, 1]]),
+    ],
+    denamo_uptime_seconds: ["gauge", "Time since the node started.", seconds(status.uptimeMs)],
     denamo_severity: [
+      "gauge",
       "0: the node is healthy; 1: something needs attention; 2: requests fail.",
       SEVERITIES[health.severity],
     ],
     denamo_problems: [
+      "gauge",
       "Current problems of the node, by code.",
       labelled(["code"], problems.map(([code, all]) => [code, all.length])),
     ],
     denamo_request_memory_max_bytes: [
+      "gauge",
       "Memory budget for client requests, replies and published messages.",
       status.requestMemory.maxBytes,
     ],
     denamo_request_memory_used_bytes: [
+      "gauge",
       "Bytes of the request memory budget in use.",
       status.requestMemory.usedBytes,
     ],
-    denamo_request_memory_waiting: ["Requests and reads waiting for memory.", status.requestMemory.waiting],
+    denamo_request_memory_waiting: [
+      "gauge",
+      "Requests and reads waiting for memory.",
+      status.requestMemory.waiting,
+    ],
     denamo_request_memory_refused_total: [
+      "counter",
       "Requests rejected for lack of memory, and slow clients that were disconnected to free it.",
       status.requestMemory.refused,
     ],
     denamo_redis_refused_commands_total: [
+      "counter",
       "Redis commands that this node rejected. Applications may hide the errors.",
       labelled(["command", "reason"], refused.map(({ command, reason, count }) => [command, reason, count])),
     ],
     denamo_redis_multi_key_transactions_total: [
+      "counter",
       "Multi-key Redis writes and transactions, which have no isolation across keys.",
       labelled(["commands"], notIsolated.map(({ command, count }) => [command, count])),
     ],
-    denamo_members: ["Members of the cluster.", status.members],
-    denamo_members_alive: ["Members that this node considers alive.", status.alive],
-    denamo_members_staged: ["Staged members that wait for a rebalance.", status.staged?.length ?? 0],
+    denamo_members: ["gauge", "Members of the cluster.", status.members],
+    denamo_members_alive: ["gauge", "Members that this node considers alive.", status.alive],
+    denamo_members_staged: ["gauge", "Staged members that wait for a rebalance.", status.staged?.length ?? 0],
     denamo_peer_round_trip_seconds: [
+      "gauge",
       "Average round-trip time to each responding peer.",
       labelled(["peer"], status.roundTrips.map(({ address, latencyMs }) => [address, latencyMs / 1000])),
     ],
-    denamo_ring_epoch: ["Epoch (version) of this node's ring.", status.epoch],
+    denamo_ring_epoch: ["gauge", "Epoch (version) of this node's ring.", status.epoch],
     denamo_clock_ahead_seconds: [
+      "gauge",
       "How far this node's clock is ahead of most members' clocks; missing if that is unknown.",
       seconds(status.clockAheadMs),
     ],
-    denamo_requests_in_flight: ["Requests in flight.", coordinator.inFlight],
-    denamo_failovers_total: ["Writes that needed a second coordinator.", coordinator.failovers],
+    denamo_requests_in_flight: ["gauge", "Requests in flight.", coordinator.inFlight],
+    denamo_failovers_total: ["counter", "Writes that needed a second coordinator.", coordinator.failovers],
     denamo_sloppy_writes_total: [
+      "counter",
       "Writes that needed fallback nodes to reach their quorum.",
       coordinator.sloppyPuts,
     ],
-    denamo_read_repairs_total: ["Stale replicas updated by read repair.", coordinator.readRepairs],
+    denamo_read_repairs_total: ["counter", "Stale replicas updated by read repair.", coordinator.readRepairs],
     denamo_keys: [
+      "gauge",
       "Keys on this node, without deleted ones. An upper bound while hash trees are being built.",
       status.store.keys,
     ],
-    denamo_live_bytes: ["Bytes of live keys and records.", engine.liveBytes],
-    denamo_disk_bytes: ["Disk space used by the store.", engine.diskBytes],
-    denamo_disk_free_bytes: ["Free space on the disk of the data directory.", space && space.freeBytes],
+    denamo_live_bytes: ["gauge", "Bytes of live keys and records.", engine.liveBytes],
+    denamo_disk_bytes: ["gauge", "Disk space used by the store.", engine.diskBytes],
+    denamo_disk_free_bytes: [
+      "gauge",
+      "Free space on the disk of the data directory.",
+      space && space.freeBytes,
+    ],
     denamo_disk_size_bytes: [
+      "gauge",
       "Used and free space on the disk of the data directory.",
       space && space.totalBytes,
     ],
     denamo_disk_sync_duration_seconds: [
+      "histogram",
       "Latency of the stores' journal syncs and of disk probes.",
       Object.assign(new Histogram(), status.syncs.durations),
     ],
     denamo_disk_sync_age_seconds: [
+      "gauge",
       "Age of the oldest journal sync or disk probe in progress; 0 if there is none.",
       seconds(status.syncs.oldestMs),
     ],
-    denamo_dead_bytes: ["Bytes on disk that no live key needs.", engine.deadBytes],
-    denamo_compaction_debt_bytes: ["Bytes that compaction still has to rewrite.", engine.compactionDebtBytes],
+    denamo_dead_bytes: ["gauge", "Bytes on disk that no live key needs.", engine.deadBytes],
+    denamo_compaction_debt_bytes: [
+      "gauge",
+      "Bytes that compaction still has to rewrite.",
+      engine.compactionDebtBytes,
+    ],
     denamo_writes_throttled: [
+      "gauge",
       "1 if writes were held back in the last 5 s, because flushes or compactions are behind.",
       Number(engine.isThrottled),
     ],
     denamo_index_needed_bytes: [
+      "gauge",
       "Memory for the indexes and filters that reads have needed.",
       engine.indexes?.neededBytes ?? null,
     ],
-    denamo_index_max_bytes: ["Memory limit for indexes and filters.", engine.indexes?.maxBytes ?? null],
+    denamo_index_max_bytes: [
+      "gauge",
+      "Memory limit for indexes and filters.",
+      engine.indexes?.maxBytes ?? null,
+    ],
     denamo_scrub_last_pass_timestamp_seconds: [
+      "gauge",
       "When the scrub last completed a full pass; missing before the first.",
       seconds(status.store.scrub?.lastPassMs ?? null),
     ],
     denamo_store_refuses_writes: [
+      "gauge",
       "1 if the store rejects writes because its disk is full or has failed.",
       engine.refusing === null ? 0 : 1,
     ],
-    denamo_damaged_places_total: ["Corrupt regions found on disk.", damage],
-    denamo_tombstones: ["Tombstones awaiting garbage collection.", tombstones.known],
-    denamo_tombstones_collected_total: ["Tombstones removed by garbage collection.", tombstones.collected],
+    denamo_damaged_places_total: ["counter", "Corrupt regions found on disk.", damage],
+    denamo_tombstones: ["gauge", "Tombstones awaiting garbage collection.", tombstones.known],
+    denamo_tombstones_collected_total: [
+      "counter",
+      "Tombstones removed by garbage collection.",
+      tombstones.collected,
+    ],
     denamo_expiry_lag_seconds: [
+      "gauge",
       "Time since the oldest value that may still await deletion expired. Up to a minute is normal.",
       seconds(status.store.expiryLagMs),
     ],
-    denamo_partitions_incomplete: ["Incomplete partitions: they may lack acknowledged writes.", incomplete],
-    denamo_hints: ["Hints: writes kept for members that are down.", hints.count],
-    denamo_hint_bytes: ["Size of the stored hints.", hints.bytes],
-    denamo_hints_taken_total: ["Hints accepted by this node.", hints.taken],
-    denamo_hints_delivered_total: ["Hints that were delivered.", hints.delivered],
-    denamo_hints_refused_total: ["Hints rejected for lack of space.", hints.refused],
+    denamo_partitions_incomplete: [
+      "gauge",
+      "Incomplete partitions: they may lack acknowledged writes.",
+      incomplete,
+    ],
+    denamo_hints: ["gauge", "Hints: writes kept for members that are down.", hints.count],
+    denamo_hint_bytes: ["gauge", "Size of the stored hints.", hints.bytes],
+    denamo_hints_taken_total: ["counter", "Hints accepted by this node.", hints.taken],
+    denamo_hints_delivered_total: ["counter", "Hints that were delivered.", hints.delivered],
+    denamo_hints_refused_total: ["counter", "Hints rejected for lack of space.", hints.refused],
     denamo_missed_keys: [
+      "gauge",
       "Keys whose writes a member has missed, and that this node will send it.",
       labelled(["peer"], repair.missedKeys.map(({ address, count }) => [address, count])),
     ],
     denamo_repair_exchanges_total: [
+      "counter",
       "Anti-entropy exchanges with other replicas that found differences.",
       repair.exchanges,
     ],
     denamo_repair_failures_total: [
+      "counter",
       "Anti-entropy exchanges with other replicas that failed.",
       repair.failures,
     ],
-    denamo_repaired_keys_total: ["Keys that were repaired.", repair.keysRepaired],
+    denamo_repaired_keys_total: ["counter", "Keys that were repaired.", repair.keysRepaired],
     denamo_repair_age_seconds: [
+      "gauge",
       "The longest time since a partition was last found in sync on all replicas; the uptime if one never was.",
       // Fall back to the uptime, so that a restart cannot hide a partition whose comparison always fails.
       seconds(repair.unknown > 0 ? status.uptimeMs : repair.oldestComparedMs),
     ],
     denamo_moving_partitions: [
+      "gauge",
       "Partitions left to move in the current membership change.",
       moves === null ? 0 : moves.copying + moves.settling,
     ],
     denamo_moving_bytes: [
+      "gauge",
       "Estimated bytes left to copy in the current membership change.",
       moves?.bytesLeft ?? 0,
     ],
-    denamo_copied_bytes_total: ["Bytes fetched from other replicas.", status.copies.fetchedBytes],
-    denamo_background_bytes_total: ["Bytes read or sent for repair and rebalancing.", background.spentBytes],
-    denamo_background_paused: ["1 if an operator has paused background work.", background.isPaused ? 1 : 0],
+    denamo_copied_bytes_total: ["counter", "Bytes fetched from other replicas.", status.copies.fetchedBytes],
+    denamo_background_bytes_total: [
+      "counter",
+      "Bytes read or sent for repair and rebalancing.",
+      background.spentBytes,
+    ],
+    denamo_background_paused: [
+      "gauge",
+      "1 if an operator has paused background work.",
+      background.isPaused ? 1 : 0,
+    ],
     denamo_last_backup_timestamp_seconds: [
+      "gauge",
       "When this node last backed itself up; 0 if it never has. backup --all does not count.",
       seconds(status.lastBackupAtMs ?? 0),
     ],
     denamo_certificate_expiry_timestamp_seconds: [
+      "gauge",
       "When the first certificate in each setting's file expires, as a Unix timestamp.",
       labelled(["setting"], expiries),
     ],
-    denamo_connections: ["Open connections.", labelled(["kind"], Object.entries(status.connections))],
-    denamo_messages_lost_total: ["Messages to members that were not sent.", status.messages.lostToPeers],
-    denamo_actor_restarts_total: ["Restarts of each actor.", ofActors(({ restarts }) => restarts)],
-    denamo_actor_messages_total: ["Messages that each actor handled.", ofActors(({ handled }) => handled)],
+    denamo_connections: [
+      "gauge",
+      "Open connections.",
+      labelled(["kind"], Object.entries(status.connections)),
+    ],
+    denamo_messages_lost_total: [
+      "counter",
+      "Messages to members that were not sent.",
+      status.messages.lostToPeers,
+    ],
+    denamo_actor_restarts_total: ["counter", "Restarts of each actor.", ofActors(({ restarts }) => restarts)],
+    denamo_actor_messages_total: [
+      "counter",
+      "Messages that each actor handled.",
+      ofActors(({ handled }) => handled),
+    ],
     denamo_actor_messages_refused_total: [
+      "counter",
       "Messages rejected because the actor's mailbox was full.",
       ofActors(({ refused }) => refused),
     ],
-    denamo_actor_messages_waiting: ["Messages queued for each actor.", ofActors(({ waiting }) => waiting)],
-    denamo_spans_exported_total: ["Trace spans accepted by the collector.", traces && traces.exported],
+    denamo_actor_messages_waiting: [
+      "gauge",
+      "Messages queued for each actor.",
+      ofActors(({ waiting }) => waiting),
+    ],
+    denamo_spans_exported_total: [
+      "counter",
+      "Trace spans accepted by the collector.",
+      traces && traces.exported,
+    ],
     denamo_spans_dropped_total: [
+      "counter",
       "Trace spans dropped because the collector was too slow or unreachable.",
       traces && traces.dropped,
     ],
-    process_cpu_seconds_total: ["CPU time used by the process.", process && seconds(process.cpuMs)],
-    process_resident_memory_bytes: ["Resident memory of the process.", process && process.residentBytes],
+    process_cpu_seconds_total: [
+      "counter",
+      "CPU time used by the process.",
+      process && seconds(process.cpuMs),
+    ],
+    process_resident_memory_bytes: [
+      "gauge",
+      "Resident memory of the process.",
+      process && process.residentBytes,
+    ],
   };
 }
 
 export const METRICS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
-
-export function metricTypeOf(name: string, value: Value): string {
-  if (value instanceof Histogram) return "histogram";
-  return name.endsWith("_total") ? "counter" : "gauge";
-}
 
 export function labelsOf(value: Value): readonly string[] {
   return value instanceof Object && "labels" in value ? value.labels : [];
@@ -250,9 +348,9 @@ export function labelsOf(value: Value): readonly string[] {
 
 export function metricsText(metrics: Metrics): string {
   let text = "";
-  for (const [name, [help, value]] of Object.entries(metrics)) {
+  for (const [name, [type, help, value]] of Object.entries(metrics)) {
     if (value === null) continue;
-    text += `# HELP ${name} ${help}\n# TYPE ${name} ${metricTypeOf(name, value)}\n`;
+    text += `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
     if (value instanceof Histogram) text += formatHistogram(name, value);
     else if (typeof value === "number") text += `${name} ${value}\n`;
     else text += formatRows(name, value);

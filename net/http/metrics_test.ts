@@ -2,7 +2,7 @@ import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts"
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { Cluster } from "../test_cluster/cluster.ts";
 import { Histogram, RequestMetrics } from "../../actors/kv/request_metrics.ts";
-import { measureDelays, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
+import { measureDelays, type Metrics, metricsText, nodeMetrics, portMetrics } from "./metrics.ts";
 
 Deno.test("metrics: requests are counted by operation and outcome, and by how long they took", async () => {
   await using cluster = await Cluster.inProcess({ nodes: 1, seed: 1 });
@@ -38,6 +38,39 @@ Deno.test("metrics: requests are counted by operation and outcome, and by how lo
   ) assertEquals(text.split("\n").filter((other) => other === line), [line]);
   assertMatch(text, /^# TYPE denamo_requests_total counter$/m);
   assertMatch(text, /^# TYPE denamo_request_duration_seconds histogram$/m);
+});
+
+/** Returns a sentence for each metric whose type contradicts its name or its value. */
+function findWrongTypes(metrics: Metrics): string[] {
+  return Object.entries(metrics).flatMap(([name, [type, , value]]) => {
+    const isTotal = name.endsWith("_total");
+    if (type === "counter" && !isTotal) return `${name} is a counter, so its name must end with _total`;
+    if (type !== "counter" && isTotal) return `${name} ends with _total, so it must be a counter`;
+    const isHistogram = value instanceof Histogram;
+    return isHistogram === (type === "histogram") ? [] : `the value of ${name} does not suit a ${type}`;
+  });
+}
+
+Deno.test("metrics: the name of every counter ends with _total, and no other name does", async () => {
+  await using cluster = await Cluster.inProcess({ nodes: 1, seed: 1 });
+  const status = await cluster.run(async () => await (await cluster.connect()).admin("status", {}));
+  const admission = { waiting: 0, maxInFlight: 32, isShedding: false };
+  assertEquals(findWrongTypes(nodeMetrics(status)), []);
+  assertEquals(findWrongTypes(portMetrics(new RequestMetrics(), new Histogram(), admission)), []);
+});
+
+Deno.test("planted bug is caught: a metric's type contradicts its name or its value", () => {
+  const metrics: Metrics = {
+    retries_total: ["counter", "", 1],
+    retries: ["counter", "", 1],
+    keys_total: ["gauge", "", 1],
+    delay_seconds: ["gauge", "", new Histogram()],
+  };
+  assertEquals(findWrongTypes(metrics), [
+    "retries is a counter, so its name must end with _total",
+    "keys_total ends with _total, so it must be a counter",
+    "the value of delay_seconds does not suit a gauge",
+  ]);
 });
 
 Deno.test("metrics: the delay of the event loop is measured by how late a timer runs", async () => {

@@ -11,7 +11,7 @@ import { type Flag, formatFlag } from "../../cli/common/flags.ts";
 import { usages } from "../../cli/run.ts";
 import { isTemporary } from "../../net/client/errors.ts";
 import { STATUSES } from "../../net/http/http_message.ts";
-import { labelsOf, metricTypeOf, nodeMetrics, portMetrics } from "../../net/http/metrics.ts";
+import { labelsOf, nodeMetrics, portMetrics } from "../../net/http/metrics.ts";
 import { simulatedHttp } from "../../net/http/testing/simulated.ts";
 import { GROUPS as REDIS_GROUPS } from "../../net/redis/command_table.ts";
 import { MISSING_COMMANDS, MODULES, REFUSALS } from "../../net/redis/refused_commands.ts";
@@ -335,9 +335,9 @@ async function metrics(): Promise<string[]> {
   const list = (metrics: ReturnType<typeof nodeMetrics>) =>
     table(
       ["metric and labels", "type", "meaning"],
-      Object.entries(metrics).map(([name, [help, value]]) => [
+      Object.entries(metrics).map(([name, [type, help, value]]) => [
         [name, ...labelsOf(value).map((label) => `{${label}}`)].map(code).join(" "),
-        metricTypeOf(name, value),
+        type,
         help,
       ]),
     );

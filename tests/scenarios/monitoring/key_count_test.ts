@@ -23,7 +23,7 @@ const internals: NodeInternals = {
 
 async function assertKeys(stage: Stage, keys: number, directory: string): Promise<void> {
   const status = await statusOf(stage, 0);
-  assertEquals(nodeMetrics(status).denamo_keys?.[1], keys, "metric");
+  assertEquals(nodeMetrics(status).denamo_keys?.[2], keys, "metric");
   assertEquals(status.store.keys, keys, "status");
   await using client = await stage.cluster.connect();
   const begun = await client.admin("backup", { directory });
