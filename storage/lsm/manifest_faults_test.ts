@@ -1,6 +1,6 @@
 /**
- * Random histories that once failed in `deno task campaign histories`, shrunk to the steps that matter. Each runs in a
- * simulated world with the seed with which it failed.
+ * Regression tests from `deno task campaign histories`: random histories, shrunk to the steps that matter. Each runs in
+ * a simulated world with the seed that exposes its fault.
  *
  * @module
  */

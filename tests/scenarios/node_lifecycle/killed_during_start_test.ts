@@ -1,6 +1,6 @@
 /**
  * A node is killed while it is still starting, and is started again. The interrupted start must not shut down the new
- * process. The test replays the shrunk plan of a history that once failed in this way.
+ * process. The test replays the shrunk plan of a history with this sequence.
  */
 
 import { assertNoViolations, SMALL } from "../helpers/saved_plans.ts";

@@ -3,7 +3,7 @@
  * `tests/real_processes/redis/night/libraries_during_failover_test.ts` runs it, and defines the term "trial".
  */
 
-/** The libraries, in the latest versions that the trials were tried with. */
+/** The libraries, in the versions that the trials are written for. */
 export const NODE_PACKAGES: readonly string[] = [
   "@keyv/redis@5.1.6",
   "@socket.io/redis-adapter@8.3.0",

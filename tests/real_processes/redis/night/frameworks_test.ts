@@ -7,7 +7,7 @@ import { assertEquals, assertMatch } from "../../../../storage/util/testing/asse
 import { Fleet } from "../../helpers/fleet.ts";
 import { isInstalled, Running, runs, Scratch } from "../../helpers/harness.ts";
 
-/** The libraries, in the latest versions that these tests were tried with. */
+/** The libraries, in the versions that these tests are written for. */
 const PACKAGES = [
   "@keyv/redis@5.1.6",
   "@keyv/test-suite@2.1.2",

@@ -18,7 +18,7 @@ export function drawDiagrams(markdown) {
   };
 }
 
-/** A transformer for Shiki that marks the prompts and the output of a `console` block, so that only commands are copied. */
+/** A transformer for Shiki that excludes the prompts and the output of a `console` block from copies. */
 export const copyOnlyCommands = {
   preprocess(source, options) {
     if (options.lang !== "console") return;

@@ -1,7 +1,7 @@
 // The default theme leaves some menus open at Escape, and often drops the keyboard's focus. This module corrects that.
 
 const SEARCH_BOX = ".VPLocalSearchBox";
-/** The theme closes the sidebar itself, and the outline too, but it does not return the focus to the outline's button. */
+/** The sidebar is missing here, because the theme closes it and returns the focus. */
 const OPEN_MENU_BUTTON = '.VPNav button[aria-expanded="true"], .VPLocalNavOutlineDropdown > button.open';
 
 function closeMenuAtEscape(event) {
