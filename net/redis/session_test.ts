@@ -140,7 +140,6 @@ Deno.test("a client that closes only its sending side of the connection still ge
   assertEquals(await replies, "$1\r\na\r\n+PONG\r\n");
 });
 
-// Found by seed 7610000.
 Deno.test("if DEL fails after it has deleted one of its keys, the error says that the command may have taken effect", async () => {
   const failure = { ok: false, code: "quorum-unmet", message: "too few replicas", definite: true };
   const deleted = { ok: true, isWritten: true, answer: encodeEntries([encodeUtf8(":1\r\n")]) };

@@ -4,7 +4,7 @@
  *
  * The decoder of `@std/msgpack` trusts its input. It may believe an array header that declares four billion elements,
  * recurse until the stack overflows, set `__proto__`, accept the same key twice, or return NaN or a bigint.
- * It took 1.3 GB of memory for 16 MB of input.
+ * A few megabytes of input can make it allocate a gigabyte.
  *
  * The decoder in this file checks the bytes while it reads them. Every declared length must fit the remaining bytes.
  * Nesting and the number of values are limited. Only values that the encoder can write are accepted: plain objects,

@@ -1,6 +1,6 @@
 /**
  * The simulator's checkers must not report correct behaviour of a cluster as a violation. Each test reproduces a
- * history in which a checker once did so.
+ * correct history that a checker could easily misjudge.
  */
 
 import { replacementScope, replaceMethod } from "../../net/test_cluster/instruments/methods.ts";

@@ -150,7 +150,7 @@ async function writeThroughAll(
 /**
  * Returns a client for each member, after giving pending joins a chance to complete. While a cluster has no data, every
  * member must approve a join, and a member that has lost its voting state cannot approve. So if a node is still waiting
- * to join, this writes a key and waits for the node (found by seed 1760005093).
+ * to join, this writes a key and waits for the node.
  */
 async function letEverybodyIn(plan: Plan, cluster: Cluster, history: History): Promise<Client[]> {
   const clients = await connectToMembers(cluster);
@@ -308,9 +308,9 @@ function keysIn(store: Engine): number {
 
 /**
  * Returns each replica's copy of a key. If the copies differ, asks again a second later, because the members may have
- * been in the middle of removing old version metadata (seed 7301329).
+ * been in the middle of removing old version metadata.
  *
- * Read repair (seed 383153881) or anti-entropy (seed 789178605) may also race with that removal, and restore the
+ * Read repair or anti-entropy may also race with that removal, and restore the
  * metadata on some replicas. So if the copies still differ, but only in their metadata, one more read gets the chance
  * to repair them.
  */

@@ -198,7 +198,7 @@ export function after(known: TrustEvidence, event: TrustEvent): TrustEvidence {
       return { ...known, ...NO_TRUST };
     case "missedRound":
       // A missed round of tombstone collection usually means that the data directory is an older copy. A joining node
-      // keeps its right to vote, because it can miss a round with an intact directory (simulation seed 9501037).
+      // keeps its right to vote, because it can miss a round with an intact directory.
       return { ...known, ...NO_TRUST, remembersVotes: known.isJoining && decideTrust(known).mayVote };
     case "voteRestored":
       return { ...known, remembersVotes: true };

@@ -132,8 +132,7 @@ Deno.test("ring proposal: for a member to leave, a majority of the remaining mem
     assertEquals(promises(proposal, 1, 3).kind, "wait", "a majority of all, but only one of two that stay");
     assertEquals(promises(proposal, 2).kind, "accept");
   }
-  // In the vote that removes the leaving member, a remaining member counts if it answers, even if it has lost its vote
-  // (seed 987002519).
+  // In the vote that removes the leaving member, a remaining member counts if it answers, even without its vote.
   const leaving = begun(RING, leave);
   const proposal = proposalOf({
     ring: leaving,

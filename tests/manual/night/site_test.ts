@@ -118,6 +118,10 @@ async function testManual(test: Deno.TestContext, visitor: Visitor): Promise<voi
       assert(await page.locator("main svg text", { hasText: label }).isVisible(), label);
     }
     assertEquals(await visitor.overflow(), 0);
+    const background = await page.evaluate(
+      "getComputedStyle(document.querySelector('main svg')).backgroundColor",
+    );
+    assertEquals(background, "rgba(0, 0, 0, 0)", "the dark theme's text needs the page's background");
   });
   await test.step("the button and a selection copy only the commands of a console block", async () => {
     await visitor.open("start/quick-start.html");

@@ -65,7 +65,6 @@ for (let seed = 1; seed <= 5; seed++) {
   });
 }
 
-// Found by seed 7500326: the leader of a key got the same change twice, and made it twice.
 Deno.test("an increment counts once if messages between nodes arrive twice", () =>
   onStage({ nodes: 3 }, async ({ cluster }) => {
     for (const from of [0, 1, 2]) {
@@ -77,7 +76,7 @@ Deno.test("an increment counts once if messages between nodes arrive twice", () 
     for (let n = 1; n <= 60; n++) assertEquals(await client.increment("visits"), n);
   }));
 
-Deno.test("a failed write that expires on one replica does not take later increments with it (seed 9405137)", () =>
+Deno.test("a failed write that expires on one replica does not take later increments with it", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
     const [leader, ...followers] = await replicasOf(await cluster.connect(), "k");
     const isolated = await cluster.connect({ to: [leader!] });

@@ -1,7 +1,7 @@
 /**
  * Tests a Redis write whose node dies after forwarding it to the leader. The write must never run after its lease (the
  * time for which it stays valid) has expired. Until then it may still overwrite a later write, because a dead node
- * cannot wait for the lease to end; the manual states this limitation, and seed 595692927 found it.
+ * cannot wait for the lease to end; the manual states this limitation.
  */
 
 import { LIMITS } from "../../../storage/util/limits.ts";

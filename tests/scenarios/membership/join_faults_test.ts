@@ -41,7 +41,7 @@ for (const restarts of [false, true]) {
       world.heal();
       await until(async () => {
         const { members, state } = await again.admin("status", {});
-        return members === 2 && state === "under-replicated"; // and no longer joining (seed 9083)
+        return members === 2 && state === "under-replicated"; // and no longer joining
       });
       await until(() => again.put("k", "v").then(() => true, () => false));
       assertEquals((await member.get("k")).texts(), ["v"]);
@@ -73,7 +73,7 @@ Deno.test("a node that got no answer to its join request stops asking when it he
     assertEquals(outcomes.map((outcome) => outcome.ok || outcome.code), ["was-removed", "unreachable"]);
   }));
 
-Deno.test("a node that is admitted but cannot save the ring refuses writes, and joins after a restart (seed 7011694)", () =>
+Deno.test("a node that is admitted but cannot save the ring refuses writes, and joins after a restart", () =>
   onStage({ nodes: 1 }, async ({ cluster, world, sleep, until }) => {
     const options = {
       ...{ logLevel: "silent", partitions: 16, port: 4001 } as const,
@@ -159,7 +159,7 @@ Deno.test("if a member is rolled back to before its join and takes a write while
     assertEquals((await again.admin("status", {})).state, "misplaced");
   }));
 
-Deno.test("if only the node that just joined knows the new ring, the other members still learn it (seed 7351602)", () =>
+Deno.test("if only the node that just joined knows the new ring, the other members still learn it", () =>
   onStage({ nodes: 3 }, async ({ cluster, world, until }) => {
     const storage = { path: "data", reserveBytes: 0 };
     await Node.start({ logLevel: "silent", partitions: 16, storage, port: 4001 }, world.environment("m4001"));

@@ -236,7 +236,7 @@ const MAX_PAGES = 20;
  * wrong), and that the simulation continued past the last deadline.
  */
 export function deadlinesAreKept({ operations }: Case): Violation[] {
-  // A `WATCH` call makes two requests, a read and then `EXEC`, and each has its own deadline (see seed 396755598).
+  // A `WATCH` call makes two requests, a read and then `EXEC`, and each has its own deadline.
   const limitMs = ({ kind, verb, timeoutMs }: ClientOperation) =>
     (verb === "WATCH" ? 2 : 1) * ((kind === "list" ? MAX_PAGES : 1) * timeoutMs + LATE_MS);
   return operations

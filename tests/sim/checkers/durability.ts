@@ -126,7 +126,7 @@ export class Durability {
     );
     if (copies.size >= quorum) return;
     // Also search the disks: a write that was in flight during a power cut may be durable although its engine never
-    // reported that (seed 1800801279).
+    // reported that.
     for (const { disk, directory, index } of this.#places.values()) {
       if (find(disk()?.durableFiles(directory) ?? new Map(), bytes)) copies.add(this.hosts[index] ?? index);
     }

@@ -156,7 +156,6 @@ Deno.test("the last change of a string's time to live decides when the string ex
   });
 });
 
-// Regression test for a false alarm that the simulator raised with seed 7500263.
 Deno.test("the checkers accept that an expired Redis string is missing, even if its key is later rewritten with a longer TTL", () =>
   verdict([], (k) => {
     k.put("a", { ...STRING, asked: 2, ttlMs: 100, atMs: [0, 10] });

@@ -14,7 +14,7 @@ import type { Plan } from "./plan.ts";
 
 /**
  * Nodes 0 and 1 lose their data, node 2 may leave, and nodes 4 and 5 may join. Node 3 always stays, because the leave
- * may finish before both joins, and otherwise only nodes 0 and 1 would then hold copies (seed 9701253).
+ * may finish before both joins, and otherwise only nodes 0 and 1 would then hold copies.
  */
 const LOSERS = 2, LEAVER = 2, MEMBERS = 4, NODES = 6;
 /** The range for the interval between two rounds of data loss. A round may also start a membership change. */

@@ -13,7 +13,7 @@ export function drawDiagrams(markdown) {
     const { info, content } = tokens[at];
     if (info !== "mermaid") return renderCode(tokens, at, ...rest);
     // The picture's own styles load a font from another host, so site.css has the colours instead.
-    const svg = renderMermaidSVG(content).replace(/<style>.*?<\/style>/s, "");
+    const svg = renderMermaidSVG(content, { transparent: true }).replace(/<style>.*?<\/style>/s, "");
     return `<figure class="diagram" tabindex="0" v-pre>${svg}</figure>\n`;
   };
 }
