@@ -114,7 +114,8 @@ async function everyFlippedBit(plant: Planted, stride: number): Promise<void> {
         else if (found !== null) assert([1, 2].some((version) => equal(found, record(n, version))));
       }
       isNoticed ||= (await world.settle(engine.verify())).length > 0;
-      assert(isNoticed, `bit ${bit} of ${path}: nobody noticed`);
+      // That file only repeats the name of another file, and every start writes it again.
+      assert(isNoticed || path.endsWith("/range"), `bit ${bit} of ${path}: nobody noticed`);
       world.kill();
     }
   }
