@@ -24,7 +24,3 @@ export function dashboardOf(
   const name = isEverywhere ? parseAddress(own)?.host ?? host : host;
   return `${certificate === undefined ? "http" : "https"}://${formatAddress({ host: name, port })}/`;
 }
-
-export function secureOptions({ certificate: cert = "", key = "" }: HttpOptions) {
-  return { cert, key };
-}

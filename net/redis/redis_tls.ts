@@ -7,7 +7,7 @@ import type { CertificateStatus } from "../../actors/messages/operator_protocol.
 import { isLoopback } from "../../storage/env/address.ts";
 import type { Connection } from "../../storage/env/environment.ts";
 import { OptionalTls } from "../sockets/optional_tls.ts";
-import { listCertificates, validateCertificate } from "../sockets/certificates.ts";
+import { listCertificates, secureOptions, validateCertificate } from "../sockets/certificates.ts";
 
 const NEEDS_TLS = "-DENIED other machines must use TLS at this port (rediss://, or redis-cli --tls), " +
   "unless the node has the setting resp.plaintext\r\n";
@@ -45,9 +45,8 @@ export class RedisTls {
   }
 
   #use(files: Certified): void {
-    const { certificate = "", key = "" } = files;
-    this.certificates = listCertificates({ certificate });
-    this.#context = createSecureContext({ cert: certificate, key });
+    this.certificates = listCertificates(files);
+    this.#context = createSecureContext(secureOptions(files));
   }
 }
 

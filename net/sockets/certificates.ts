@@ -1,50 +1,89 @@
-/** Checks the TLS certificates of the HTTP port and the Redis port. */
+/**
+ * Reads the TLS certificates of the HTTP port and the Redis port. The ports serve only the blocks that were checked
+ * here, and never the original text: the TLS library silently skips a block that `cat` has joined to the previous one.
+ */
 
-import { createPrivateKey, X509Certificate } from "node:crypto";
+import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import type { CertificateStatus } from "../../actors/messages/operator_protocol.ts";
 import type { HttpOptions } from "../../actors/node/options.ts";
 
-// A PEM file may hold both the key and the certificates, but Deno parses only its first block.
-const CERTIFICATES = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
+type PemFiles = Pick<HttpOptions, "certificate" | "key">;
+
+// A PEM file may hold both the key and the certificates, but Deno parses only its first block. A certificate without
+// its end matches too, so that a truncated chain is rejected.
+const CERTIFICATES = /-----BEGIN CERTIFICATE[^-]*(-----[^-]*(-----END CERTIFICATE-----)?)?/g;
 const PRIVATE_KEY = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----[^-]*-----END \1-----/;
+const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYPTED/;
 
 /** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
-export function validateCertificate(
-  { certificate, key }: Omit<HttpOptions, "port">,
-  group: "http" | "resp" = "http",
-): void {
+export function validateCertificate({ certificate, key }: PemFiles, group: "http" | "resp" = "http"): void {
   const hint = group === "resp" ? " (the command line sets them with --http-certificate and --http-key)" : "";
+  const refuse = (problem: string): RangeError => new RangeError(problem + hint);
   if ((certificate === undefined) !== (key === undefined)) {
-    throw new RangeError(
-      `${group}.certificate and ${group}.key must be used together: set both, or neither${hint}`,
-    );
+    throw refuse(`${group}.certificate and ${group}.key must be used together: set both, or neither`);
   }
   if (certificate === undefined || key === undefined) return;
-  const parsed = <T>(what: string, parse: () => T): T => {
-    try {
-      return parse();
-    } catch {
-      throw new RangeError(`${group}.${what} is not a valid ${what} in PEM format${hint}`);
-    }
-  };
-  const shown = parsed("certificate", () => new X509Certificate(certificate.match(CERTIFICATES)?.[0] ?? ""));
-  const own = parsed("key", () => createPrivateKey(key.match(PRIVATE_KEY)?.[0] ?? ""));
-  if (!shown.checkPrivateKey(own)) {
-    throw new RangeError(`${group}.key does not belong to ${group}.certificate${hint}`);
+  const chain = certificateBlocks(certificate).map(parseCertificate);
+  if (!chain[0]) throw refuse(`${group}.certificate is not a valid certificate in PEM format`);
+  if (chain.includes(null)) {
+    throw refuse(`${group}.certificate contains an invalid certificate, or is cut off`);
+  }
+  const own = parsePrivateKey(key);
+  if (typeof own === "string") throw refuse(`${group}.key ${own}`);
+  if (chain[0].checkPrivateKey(own)) return;
+  if (chain.some((link) => link!.checkPrivateKey(own))) {
+    throw refuse(
+      `${group}.certificate has its chain in the wrong order: put the certificate of ${group}.key first, ` +
+        "and then those of its issuers",
+    );
+  }
+  throw refuse(`${group}.key does not belong to ${group}.certificate`);
+}
+
+/** Returns the options for a TLS server. The files must have passed {@link validateCertificate}. */
+export function secureOptions({ certificate = "", key = "" }: PemFiles): { cert: string; key: string } {
+  return { cert: certificateBlocks(certificate).join(""), key: keyBlock(key) };
+}
+
+/** Lists every certificate of a chain that has passed {@link validateCertificate}. */
+export function listCertificates({ certificate = "" }: PemFiles): CertificateStatus[] {
+  return certificateBlocks(certificate).map((block) => {
+    const { subject = "", validTo } = new X509Certificate(block);
+    return {
+      setting: "http.certificate",
+      subject: subject.replaceAll("\n", ", "),
+      expiresMs: Date.parse(validTo),
+    };
+  });
+}
+
+/** Returns the private key of a PEM file, or the end of a sentence that says why it cannot be used. */
+export function parsePrivateKey(pem: string): KeyObject | string {
+  try {
+    return createPrivateKey(keyBlock(pem));
+  } catch {
+    if (!ENCRYPTED_KEY.test(pem)) return "is not a valid key in PEM format";
+    return 'is encrypted with a passphrase; decrypt it with "openssl pkey -in FILE -out NEW_FILE"';
   }
 }
 
-/** Lists every certificate of a chain. Throws a `RangeError` if one is invalid. */
-export function listCertificates({ certificate }: Pick<HttpOptions, "certificate">): CertificateStatus[] {
-  const setting = "http.certificate";
-  return (certificate?.match(CERTIFICATES) ?? []).map(
-    (pem) => {
-      try {
-        const { subject = "", validTo } = new X509Certificate(pem);
-        return { setting, subject: subject.replaceAll("\n", ", "), expiresMs: Date.parse(validTo) };
-      } catch {
-        throw new RangeError(`${setting} contains an invalid certificate`);
-      }
-    },
-  );
+function parseCertificate(block: string): X509Certificate | null {
+  try {
+    return block.endsWith("-----END CERTIFICATE-----\n") ? new X509Certificate(block) : null;
+  } catch {
+    return null;
+  }
+}
+
+function certificateBlocks(pem: string): string[] {
+  return (pem.match(CERTIFICATES) ?? []).map(tidyBlock);
+}
+
+function keyBlock(pem: string): string {
+  return tidyBlock(PRIVATE_KEY.exec(pem)?.[0] ?? "");
+}
+
+/** Removes indentation, empty lines and carriage returns, on which the parsers of PEM disagree. */
+function tidyBlock(block: string): string {
+  return `${block.split(/\s*[\r\n]\s*/).join("\n")}\n`;
 }
