@@ -1,15 +1,46 @@
-/** The steps that change a cluster's secret. Pure functions. `actors/admin/secret_change.ts` explains their order. */
+/**
+ * The form of a cluster's secrets, and the steps that change them. Pure functions. `actors/admin/secret_change.ts`
+ * explains the order of the steps.
+ */
 
 import { isGuessable } from "../../storage/util/guessable.ts";
+import { leftoverInSecret } from "../../storage/util/leftovers.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { exact, oneOf, type Schema, SchemaError, text } from "../../storage/util/schema.ts";
 
 /** The maximum number of secrets that a member accepts at once. An `add` step that would exceed it is refused. */
 export const MAX_SECRETS = 8;
 
+/** The advice that follows the rejection of a secret. Correcting the secret of one node would lock that node out. */
+export const ROTATE_FIRST =
+  "if the cluster already runs with exactly this text as its secret, rotate the secret before you upgrade";
+
+/** Returns the secrets in the text of a file or a variable, where white space separates them. */
+export function splitSecrets(text: string): string[] {
+  return text.split(/\s+/).filter((word) => word !== "");
+}
+
+/** Returns why one of these texts is not the secret that was meant; null if none is. The message quotes nothing. */
+export function secretLeftover(secrets: readonly string[]): string | null {
+  for (const secret of secrets) {
+    const words = splitSecrets(secret);
+    const isList = words.length > 1 && words.every((word) => word.length >= LIMITS.secretChars);
+    const leftover = leftoverInSecret(secret) ?? (isList ? "is a list of several secrets" : null);
+    if (leftover !== null) {
+      return `the cluster's secret ${leftover}; pass only the secret itself; ${ROTATE_FIRST}`;
+    }
+  }
+  return null;
+}
+
+/** Whether a cluster may be rotated to this secret. */
+export function isNewSecret(secret: string): boolean {
+  return !/\s/.test(secret) && !isGuessable(secret, LIMITS.secretChars) && leftoverInSecret(secret) === null;
+}
+
 const secret: Schema<string> = (value, path) => {
   const given = text(LIMITS.nameBytes, LIMITS.secretChars)(value, path);
-  if (!/\s/.test(given) && !isGuessable(given, LIMITS.secretChars)) return given;
+  if (isNewSecret(given)) return given;
   throw new SchemaError(path, `one word of at least ${LIMITS.secretChars} random characters`, value);
 };
 

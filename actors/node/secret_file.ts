@@ -4,7 +4,15 @@ import { dirname } from "node:path";
 import { type Disk, DiskError, type Lock } from "../../storage/env/environment.ts";
 import { writeAll } from "../../storage/engine/files.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
-import { afterStep, hasTaken, MAX_SECRETS, type SecretStep, stepBefore } from "../admin_rules/secrets.ts";
+import { decodeTextFile, InvalidTextError } from "../../storage/util/text_file.ts";
+import {
+  afterStep,
+  hasTaken,
+  MAX_SECRETS,
+  type SecretStep,
+  splitSecrets,
+  stepBefore,
+} from "../admin_rules/secrets.ts";
 import { writeFile } from "./directories.ts";
 import { secretProblem } from "./settings.ts";
 
@@ -25,6 +33,7 @@ export class SecretFile {
     const { path } = this;
     if (path === undefined) return Promise.resolve(NO_FILE);
     const saved = this.#last.then(() => this.#save(path, step)).catch((error) => {
+      if (error instanceof InvalidTextError) return `${path}: ${error.message}`;
       if (!(error instanceof DiskError)) throw error;
       const advice = error.code === "denied" ? ": the node's user must own the file and its directory" : "";
       return `${path} cannot be replaced (${error.message})${advice}`;
@@ -37,14 +46,12 @@ export class SecretFile {
     const { disk } = this;
     // Lock the file before changing it: all nodes on a machine share it, and two of them may be updating it at once.
     using stack = new DisposableStack();
-    let secrets = readWords(disk, path);
+    let secrets = readSecrets(disk, path);
     if (!hasTaken(secrets, step)) {
       stack.adopt(takeLock(disk, `${path}.lock`), (lock) => lock.release());
-      secrets = readWords(disk, path);
+      secrets = readSecrets(disk, path);
     }
-    if (secrets.length === 0 || secretProblem(secrets) !== null || /[\0\ufffd]/.test(secrets.join())) {
-      return `${path} is not a list of secrets in UTF-8`;
-    }
+    if (secrets.length === 0 || secretProblem(secrets) !== null) return `${path} is not a list of secrets`;
     if (hasTaken(secrets, step)) {
       await disk.syncDirectory(dirname(path)); // an earlier attempt may have failed just before this sync
       return null;
@@ -78,9 +85,8 @@ function takeLock(disk: Disk, path: string): Lock {
   return disk.lock(path);
 }
 
-function readWords(disk: Disk, path: string): string[] {
+function readSecrets(disk: Disk, path: string): string[] {
   using file = disk.open(path);
   const bytes = new Uint8Array(file.size());
-  const text = new TextDecoder().decode(bytes.subarray(0, file.read(bytes, 0)));
-  return text.split(/\s+/).filter((word) => word !== "");
+  return splitSecrets(decodeTextFile(bytes.subarray(0, file.read(bytes, 0))));
 }

@@ -53,5 +53,6 @@ Deno.test("a node refuses a spelling that only the command line forgives, and sh
     ] as const
   ) assertThrows(() => resolveSettings(options), RangeError, message);
   const secrets = ["only-for-fixtures-Vq83kZr1Lw7TnB5xHd\n"];
-  assertEquals(resolveSettings({ secrets }).keys, { secrets });
+  const { message } = assertThrows(() => resolveSettings({ secrets }), RangeError, "ends with a newline");
+  assertEquals(message.includes("Vq83"), false);
 });

@@ -22,7 +22,7 @@ const REQUEST = {
   key: optional(kind.text("KEY"), "The key, as a flag (RLDB-compatible syntax); prints JSON", "k"),
   strict: booleanFlag("Use a strict quorum: count only the key's own replicas, not fallback nodes"),
   sloppy: booleanFlag("Use a sloppy quorum: fallback nodes stand in for replicas that are down"),
-  zone: optional(kind.label("ZONE"), "Use a member in this zone if one is up; -p may name any member"),
+  zone: optional(kind.zone, "Use a member in this zone if one is up; -p may name any member"),
   timeout: optional(kind.integer(1, 60_000, "MS"), "Timeout in milliseconds (default 5000)"),
   ...TRACE,
 };

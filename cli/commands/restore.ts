@@ -1,3 +1,4 @@
+import { printableData } from "../../storage/util/printable.ts";
 import type { BackupSet, Restoration } from "../../actors/node/offline/restore.ts";
 import { describeMachine, replaceAt, restoreVotes, split } from "../../actors/admin/advice.ts";
 import { serverCommand, trialFlags } from "../../actors/admin/server_command.ts";
@@ -108,10 +109,11 @@ export const restore = command({
     const result = flags.all
       ? { restored: isDone, isOneCluster, members, notHere, notCompared, risks: set.risks, notice }
       : { ...members[0], risks: isMemberAtRisk ? [MEMBER_RISK] : [] };
+    const shown = printableData({ all, notHere, notCompared, risks: set.risks });
     const inWords = (_: unknown, paint: Paint) =>
-      all.map((restoration) => showRestoration(restoration, flags.trial, paint)).join("") +
-      (flags.trial ? showRestOfTrial : showRest)(all, notHere, isOneCluster, paint) +
-      showRisks(set.risks, notCompared, paint) +
+      shown.all.map((restoration) => showRestoration(restoration, flags.trial, paint)).join("") +
+      (flags.trial ? showRestOfTrial : showRest)(shown.all, shown.notHere, isOneCluster, paint) +
+      showRisks(shown.risks, shown.notCompared, paint) +
       (isMemberAtRisk ? `${paint.yellow("● at risk:")} ${MEMBER_RISK}\n` : "") +
       (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);

@@ -1,6 +1,7 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import { hostProblem, respProblem, secretProblem } from "../../actors/node/settings.ts";
+import { printable } from "../../storage/util/printable.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { formatAddress } from "../../storage/env/address.ts";
 import { command, CommandError, type Context, EXIT, type RunningNode } from "../common/command.ts";
@@ -36,7 +37,7 @@ export const server = command({
     const { terminal } = context;
     terminal.neverWait();
     const signalled = untilSignalled(context); // before anything is awaited, so that no signal is lost
-    const say = (line: string) => terminal.err(`denamo server: ${line}\n`);
+    const say = (line: string) => terminal.err(`denamo server: ${printable(line)}\n`);
     const { config, path, warnings } = configure(flags, context);
     warnings.forEach(say);
     const readOptions = () => ({
@@ -127,7 +128,7 @@ async function isNew(config: settings.Config, context: Context): Promise<boolean
 
 /** Merge the settings from flags, environment variables and the config file. Throws if a setting is invalid. */
 function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Context) {
-  const environment = terminal.variables();
+  const environment = terminal.variables(settings.VARIABLES);
   const variables = settings.readVariables(environment);
   const path = settings.filePath(terminal, flags["config-path"] as string | undefined);
   const file = settings.loadFile(terminal, path);
@@ -136,7 +137,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   if (flags["tracing-jaeger"] === true && flags["tracing-endpoint"] !== undefined) {
     problems.push("give only one of --tracing-jaeger and --tracing-endpoint");
   }
-  if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
+  if (problems.length > 0) throw new CommandError(problems.map(printable).join("\n"), EXIT.usage);
   const jaeger = flags["tracing-jaeger"] === true ? { "tracing.endpoint": JAEGER } : {};
   const resolved = settings.resolve(
     { ...jaeger, ...settings.readFlags(flags) },
@@ -152,7 +153,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
       `secret.path: has no effect while ${settings.SECRET_VARIABLE} is set; give only one of them`,
     );
   }
-  if (problems.length > 0) throw new CommandError(problems.join("\n"), EXIT.usage);
+  if (problems.length > 0) throw new CommandError(problems.map(printable).join("\n"), EXIT.usage);
   return { config: numbered.config, path, warnings: variables.ignored };
 }
 

@@ -21,7 +21,7 @@ const CHANGE = { timeoutMs: 15_000 };
 const PASSWORD_BYTES = 24;
 const ROLE_HELP = "Permissions: read-only, read-write, or full access";
 const PREFIXES = optional(
-  kind.list(kind.name("PREFIX")),
+  kind.prefixes,
   "Restrict access to keys with one of these prefixes",
 );
 

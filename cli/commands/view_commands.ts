@@ -1,3 +1,4 @@
+import { printable } from "../../storage/util/printable.ts";
 import type { Explanation, ReplicaExplanation } from "../../actors/admin_rules/explain_answer.ts";
 import type { ClusterState, MemberState, RingView } from "../../actors/messages/operator_protocol.ts";
 import type { HealthReport } from "../../actors/admin_rules/health_report.ts";
@@ -138,7 +139,9 @@ export function showExplanation(key: string, explanation: Explanation, paint: Pa
   ]);
   const headings = ["", "node", "address", "", "answer", "version", "siblings"];
   const { partition, epoch } = explanation;
-  const heading = `${paint.bold(JSON.stringify(key))}  partition ${partition}  ring epoch ${epoch}`;
+  const heading = `${
+    paint.bold(printable(JSON.stringify(key)))
+  }  partition ${partition}  ring epoch ${epoch}`;
   return `${heading}\n\n${table(paint, headings, rows)}`;
 }
 

@@ -1,4 +1,5 @@
 import type { Environment } from "../../storage/env/environment.ts";
+import { printable, printableData } from "../../storage/util/printable.ts";
 import type { ConnectOptions } from "../../net/client/client_options.ts";
 import type { Node, NodeOptions } from "../../net/server/node.ts";
 import { booleanFlag, type Flags, optional, type Values, withDefault } from "./flags.ts";
@@ -124,7 +125,10 @@ export function wantsJson(flags: { readonly json: boolean }, { terminal }: Conte
   return flags.json || !terminal.interactive;
 }
 
-/** Print a result: as JSON if {@link wantsJson} returns true, and otherwise as the text that `inWords` returns. */
+/**
+ * Print a result: as JSON if {@link wantsJson} returns true, and otherwise as the text that `inWords` returns. The
+ * strings that `inWords` gets are already escaped.
+ */
 export function show<T>(
   flags: { readonly json: boolean },
   context: Context,
@@ -132,11 +136,11 @@ export function show<T>(
   inWords: (result: T, paint: Paint) => string,
 ): void {
   if (wantsJson(flags, context)) answer(context, result);
-  else context.terminal.out(inWords(result, paint(context.terminal.coloured)));
+  else context.terminal.out(inWords(printableData(result), paint(context.terminal.coloured)));
 }
 
 export function answer(context: Context, value: unknown): void {
-  context.terminal.out(JSON.stringify(value) + "\n");
+  context.terminal.out(printable(JSON.stringify(value)) + "\n");
 }
 
 /** Like `T`, but properties that may be undefined are optional. */

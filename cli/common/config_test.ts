@@ -217,7 +217,10 @@ Deno.test("config: a data directory that begins with ~ is refused", () => {
     const parsed = parseFlags([`--storage-path=${path}`], config.configFlags());
     assert(!parsed.ok);
     const { problems } = readFile(JSON.stringify({ storage: { path } }));
-    assertEquals(problems, [`storage.path: expected a path that does not begin with ~, not "${path}"`]);
+    assertEquals(problems, [
+      `storage.path: expected a literal path, not "${path}"; it begins with ~, which only a shell expands; ` +
+      "if a node has already run with this path, move its directory to the corrected path",
+    ]);
   }
   assertEquals(readFile(`{"storage":{"path":"./~"}}`).problems, []);
 });

@@ -3,7 +3,8 @@
  * all local users can see it.
  */
 
-import { isGuessable } from "../../storage/util/guessable.ts";
+import { isNewSecret, ROTATE_FIRST, splitSecrets } from "../../actors/admin_rules/secrets.ts";
+import { leftoverInSecret } from "../../storage/util/leftovers.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Log } from "../../storage/env/environment.ts";
 import { record, schema, text } from "../../storage/util/schema.ts";
@@ -30,17 +31,36 @@ export type NodeKeys = Pick<NodeOptions, "secrets" | "http" | "resp">;
  */
 export function secretsFrom(terminal: Terminal, path: string | undefined): string[] {
   const given = bareText(terminal.variables()[SECRET_VARIABLE] ?? "");
-  if (given === "" && (path === undefined || path === "")) return [];
-  if (given === "" && SECRET.test(path!) && !terminal.hasFile(path!)) {
+  if (given !== "") {
+    const advice = `set it to the secret itself, or name a file in ${SECRET_VARIABLE}_PATH`;
+    if (!terminal.hasFile(given)) return parseSecrets(given, SECRET_VARIABLE, advice);
+    throw new Error(`${SECRET_VARIABLE}: the secret is the name of a file; ${advice}; ${ROTATE_FIRST}`);
+  }
+  if (path === undefined || path === "") return [];
+  if (SECRET.test(path) && !terminal.hasFile(path)) {
     const why = "this looks like the secret itself, so it is not shown";
     throw new Error(`secret.path: expected the name of a file; ${why}`);
   }
-  const secrets = (given || terminal.readSecret(path!)).split(/\s+/).filter((secret) => secret !== "");
-  if (secrets.length === 0 || secrets.some((secret) => secret.length < LIMITS.secretChars)) {
-    const source = given === "" ? path : SECRET_VARIABLE;
-    throw new Error(`${source}: expected a secret of at least ${LIMITS.secretChars} characters`);
+  return parseSecrets(terminal.readSecret(path), path, "the file must contain only the secret");
+}
+
+/** Returns the secrets in the text of a file or a variable. Throws an error that names `source`, but no secret. */
+function parseSecrets(text: string, source: string, advice: string): string[] {
+  const secrets = splitSecrets(text);
+  const areLong = secrets.length > 0 && secrets.every((secret) => secret.length >= LIMITS.secretChars);
+  // Short words may be the parts of one template or path that contains spaces.
+  const candidates = areLong ? secrets : [secrets.join(" ")];
+  const leftover = candidates.map(leftoverInSecret).find((found) => found !== null);
+  if (leftover !== undefined) {
+    throw new Error(`${source}: the secret ${leftover}; ${advice}; ${ROTATE_FIRST}`);
   }
-  return secrets;
+  if (areLong) return secrets;
+  const expected = `${source}: expected a secret of at least ${LIMITS.secretChars} characters`;
+  if (secrets.length <= 1) throw new Error(expected);
+  const cause = /\S[^\S\r\n]+\S/.test(text)
+    ? "every word counts as a secret, so remove comments and spaces"
+    : "every line counts as a secret, so if one is wrapped over several lines, join them";
+  throw new Error(`${expected}; ${cause}`);
 }
 
 /** Reads a file that `denamo secret new` has written. Throws a {@link CommandError}, which never shows a secret. */
@@ -52,8 +72,10 @@ export function newSecretFrom(terminal: Terminal, path: string): string {
       );
     }
     const secret = terminal.readSecret(path).trim();
-    if (!/\s/.test(secret) && !isGuessable(secret, LIMITS.secretChars)) return secret;
-    throw new Error(`${path}: expected one random secret; generate the file with "denamo secret new"`);
+    if (isNewSecret(secret)) return secret;
+    throw new Error(
+      `${path}: expected one random secret, on one line; generate the file with "denamo secret new"`,
+    );
   } catch (error) {
     throw new CommandError(error, EXIT.usage);
   }
@@ -80,7 +102,9 @@ function readUser(content: string, source: string): ConnectOptions {
     return schema(record({ user: string, password: string, authority: string }), JSON.parse(content));
   } catch {
     // Do not include the parser's error message: it may show a part of the password.
-    throw new Error(`${source}: expected a file that "denamo user add" has written`);
+    const expected = source === USER_VARIABLE ? "the text of a file" : "a file";
+    const advice = source === USER_VARIABLE ? `; the file's name belongs in ${USER_VARIABLE}_PATH` : "";
+    throw new Error(`${source}: expected ${expected} that "denamo user add" has written${advice}`);
   }
 }
 

@@ -1,6 +1,6 @@
-/** The value types that flags can have: all types that settings use, plus a causal context. */
+/** The value types that flags can have: all types that settings use, plus those that only commands use. */
 
-import { parsed, type ValueKind } from "../../storage/util/value_kinds.ts";
+import { list, parsed, type ValueKind } from "../../storage/util/value_kinds.ts";
 
 export * from "../../storage/util/value_kinds.ts";
 
@@ -9,4 +9,17 @@ export const context: ValueKind<Uint8Array> = parsed(
   "bytes in hexadecimal, an even number of digits 0-9 and a-f",
   "HEX",
   (text) => /^([0-9a-f]{2})*$/i.test(text) ? Uint8Array.fromHex(text) : undefined,
+);
+
+/**
+ * Key prefixes. A prefix may contain spaces, so only commas separate them. A space at the end of one is rejected: it is
+ * probably a slip, but removing it would allow more keys.
+ */
+export const prefixes: ValueKind<readonly string[]> = list(
+  parsed(
+    "prefixes without control characters or white space at either end, separated by commas",
+    "PREFIX",
+    (text) => /^\s|\s$|\p{Cc}/u.test(text) ? undefined : text,
+  ),
+  /, */,
 );

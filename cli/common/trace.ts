@@ -1,3 +1,4 @@
+import { printableData } from "../../storage/util/printable.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import type { Span } from "../../actors/runtime/tracing.ts";
 import { type Context, reasonOf } from "./command.ts";
@@ -41,7 +42,7 @@ export async function traced<T>(
     await sleep(clock, LATE_MS);
     const { spans, silent } = await spansFrom(context, client, traceId);
     const all = [{ ...own, attributes: {}, error }, ...spans];
-    context.terminal.err(waterfall(paint(context.terminal.coloured), all));
+    context.terminal.err(waterfall(paint(context.terminal.coloured), printableData(all)));
     for (const address of silent) {
       context.terminal.err(`${address} does not answer: the trace lacks its steps\n`);
     }

@@ -35,6 +35,7 @@ import {
 import { DenamoError } from "./errors.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { GetResult } from "./results.ts";
+import { leftoverInName, leftoverInSecret } from "../../storage/util/leftovers.ts";
 import { didYouMean } from "../../storage/util/suggest.ts";
 
 /** Throw the error of a call whose arguments are wrong. */
@@ -56,6 +57,11 @@ const hasMembers = (...names: string[]) => (value: unknown) =>
 
 const number = satisfying<number>("a number", (value) => typeof value === "number");
 const text = satisfying<string>("text without lone surrogates", isText);
+const textWithout = (findLeftover: (text: string) => string | null): Schema<string> => (value, path) => {
+  const given = text(value, path);
+  const leftover = findLeftover(given);
+  return leftover === null ? given : refuse(`the option ${path} ${leftover}`);
+};
 const someBytes = satisfying<Bytes>(
   "bytes, or text without lone surrogates",
   (value) => value instanceof Uint8Array || (typeof value === "string" && unescapeKey(value) !== null),
@@ -101,10 +107,10 @@ const KNOWN = {
     signal: CALL.signal,
     discover: flag,
     clusterId: hexId(16),
-    zone: text,
+    zone: textWithout(leftoverInName),
     secrets: list(text, Infinity),
     user: text,
-    password: text,
+    password: textWithout(leftoverInSecret),
     authority: text,
     trace: callback(),
     environment: satisfying(

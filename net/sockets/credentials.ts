@@ -14,6 +14,7 @@
 import { Buffer } from "node:buffer";
 import { createECDH, hkdfSync, scrypt } from "node:crypto";
 import * as x509 from "@peculiar/x509";
+import { secretLeftover } from "../../actors/admin_rules/secrets.ts";
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
@@ -82,10 +83,12 @@ const VALID = { notBefore: new Date("1970-01-01"), notAfter: new Date("2200-01-0
 
 /**
  * Create the TLS credentials of this process. The process trusts every peer that knows any of the secrets, so a cluster
- * can rotate its secret one node at a time. Throws a `RangeError` if a secret is missing or too short.
+ * can rotate its secret one node at a time. Throws a `RangeError` if a secret is missing or malformed.
  */
 export async function createCredentials({ secrets }: Secrets): Promise<Credentials> {
   if (secrets.length === 0) throw new RangeError("the list of the cluster's secrets is empty");
+  const leftover = secretLeftover(secrets);
+  if (leftover !== null) throw new RangeError(leftover);
   if (secrets.some((secret) => secret.length < LIMITS.secretChars)) {
     throw new RangeError(`a cluster's secret needs at least ${LIMITS.secretChars} characters`);
   }

@@ -1,5 +1,6 @@
 /** The kinds of values that people type: on the command line, in a `DENAMO_*` variable, or in a configuration file. */
 
+import { leftoverInName, leftoverInPath } from "./leftovers.ts";
 import { LIMITS } from "./limits.ts";
 import { didYouMean } from "./suggest.ts";
 
@@ -15,6 +16,15 @@ export interface ValueKind<T> {
   hint?(text: string): string;
   fromText(text: string): T | undefined;
   fromJson(value: unknown): T | undefined;
+}
+
+/** Returns the error message for an invalid value. `shown` is the value as its source spells it. */
+export function mismatch(
+  { expected, hint }: Pick<ValueKind<unknown>, "expected" | "hint">,
+  text: string,
+  shown: string = `"${text}"`,
+): string {
+  return `expected ${expected}, not ${shown}${hint?.(text) ?? ""}`;
 }
 
 /** Create the parsers for a type of value that is written as a string both on the command line and in JSON. */
@@ -35,7 +45,7 @@ export function text(placeholder = "TEXT"): ValueKind<string> {
   return textThat("text", placeholder, () => true);
 }
 
-/** The name of a cluster or a zone: a short text without control characters, so that it fits in a line of a log. */
+/** A name such as that of a cluster: a short text without control characters, so that it fits in a line of a log. */
 export function label(placeholder = "NAME"): ValueKind<string> {
   const expected = `text of 1 to ${LIMITS.nameBytes} bytes without control characters`;
   return textThat(expected, placeholder, (text) => {
@@ -48,10 +58,26 @@ export function name(placeholder = "NAME"): ValueKind<string> {
   return textThat("text that is not empty", placeholder, (text) => text !== "");
 }
 
-/** A directory. A leading `~` is refused: only shells replace it, so denamo would create a directory named `~`. */
-export const directory = textThat("a path that does not begin with ~", "DIR", (text) => {
-  return text !== "" && !/^~(\/|$)/.test(text);
-});
+/** Restricts a kind of text to the values in which `findLeftover` finds nothing. */
+function withoutLeftovers(
+  { expected, placeholder, fromText }: ValueKind<string>,
+  findLeftover: (text: string) => string | null,
+): ValueKind<string> {
+  return {
+    ...textThat(expected, placeholder, (text) => fromText(text) !== undefined && findLeftover(text) === null),
+    hint: (text) => {
+      const leftover = findLeftover(text);
+      return leftover === null ? "" : `; it ${leftover}`;
+    },
+  };
+}
+
+export const zone: ValueKind<string> = withoutLeftovers(label("ZONE"), leftoverInName);
+
+export const directory: ValueKind<string> = withoutLeftovers(
+  { ...name("DIR"), expected: "a literal path" },
+  leftoverInPath,
+);
 
 function numberThat(expected: string, placeholder: string, isValid: (value: number) => boolean) {
   const fromJson = (value: unknown) => typeof value === "number" && isValid(value) ? value : undefined;
@@ -63,8 +89,18 @@ const DECIMAL = /^-?\d*\.?\d+(e-?\d+)?$/i;
 export function integer(min: number, max: number, placeholder = "NUMBER"): ValueKind<number> {
   const isValid = (value: number) => Number.isInteger(value) && value >= min && value <= max;
   const kind = numberThat(`an integer from ${min} to ${max}`, placeholder, isValid);
-  return { ...kind, fromText: (text) => /^-?\d{1,15}$/.test(text) ? kind.fromText(text) : undefined };
+  return {
+    ...kind,
+    fromText: (text) => /^-?\d{1,15}$/.test(text) ? kind.fromText(text) : undefined,
+    hint: (text) => /^[\d.]+ ?[a-z]+$/i.test(text) ? UNIT_HINTS[placeholder] ?? "" : "",
+  };
 }
+
+/** The advice for a number that is followed by a unit, such as `2GB`, by the placeholder of its kind. */
+const UNIT_HINTS: Readonly<Record<string, string>> = {
+  MIB: "; write a number of MiB without a unit, such as 2048 for 2 GiB",
+  MS: "; write a number of milliseconds without a unit",
+};
 
 /** A TCP port. Port 0, which stands for any free port, is not allowed. */
 export const port: ValueKind<number> = integer(1, 65535, "PORT");
@@ -128,11 +164,14 @@ export const reachable: ValueKind<string> = textThat(
     !/^([0.*]+|\[(::ffff:)?[0:.]+\]):\d+$/i.test(text),
 );
 
-/** A list of values that contain no spaces: an array in JSON, or text separated by commas or spaces. */
-export function list<T>(item: ValueKind<T>): ValueKind<readonly T[]> {
+/**
+ * A list: an array in JSON, or text separated by commas or spaces. Values that may contain spaces need another
+ * `separator`.
+ */
+export function list<T>(item: ValueKind<T>, separator: RegExp = /[,\s]+/): ValueKind<readonly T[]> {
   const whole = (items: (T | undefined)[]) =>
     items.some((item) => item === undefined) ? undefined : items as T[];
-  const parts = (text: string) => text.split(/[,\s]+/).filter((part) => part !== "");
+  const parts = (text: string) => text.split(separator).filter((part) => part !== "");
   return {
     expected: `a list of ${item.expected}`,
     placeholder: `${item.placeholder},…`,

@@ -34,7 +34,7 @@ const forBrowsers: esbuild.Plugin = {
   setup(build) {
     const findPackage = (name: string) => ({ path: fileURLToPath(import.meta.resolve(name)) });
     build.onResolve({ filter: /./ }, ({ path, kind, with: { type } }) => {
-      if (type === "text" || /^(node:|lua\/|@peculiar\/|@logtape\/)/.test(path)) {
+      if (type === "text" || /^(node:|lua\/|@exodus\/|@peculiar\/|@logtape\/)/.test(path)) {
         return { path, namespace: "shim" };
       }
       if (path.endsWith("/preact.js")) return findPackage("htm/preact/standalone");

@@ -1,0 +1,242 @@
+/** Input that could be misread is either read as it was meant, or rejected with its cause, at every entrance. */
+
+import { Buffer } from "node:buffer";
+import type { NodeOptions } from "../actors/node/options.ts";
+import { SecretFile } from "../actors/node/secret_file.ts";
+import { resolveSettings } from "../actors/node/settings.ts";
+import { secretStepSchema } from "../actors/admin_rules/secrets.ts";
+import type { ConnectOptions } from "../net/client/client_options.ts";
+import { Client } from "../net/client/client.ts";
+import { makeDurableDirectory, writeAll } from "../storage/engine/files.ts";
+import { writeFile } from "../actors/node/directories.ts";
+import { Simulation } from "../storage/env/simulated/simulation.ts";
+import { decodeUtf8 } from "../storage/util/bytes.ts";
+import {
+  assert,
+  assertEquals,
+  assertMatch,
+  assertRejects,
+  assertThrows,
+} from "../storage/util/testing/assert.ts";
+import { secretsFrom } from "./common/keys.ts";
+import { run } from "./run.ts";
+import { CliWorld, FakeRequestError, type WorldOptions } from "./testing/world.ts";
+
+const SECRET = "x7Kq9ZpL2mWv8RtB4nYc6HsD1fGj3AeU";
+const OTHER = "Pz5uE0wNk8TbQ3rXh6LmV9cJy2GdS7aF";
+
+/** Runs a command that must be rejected before it starts or contacts a node, and returns its error output. */
+async function refusal(line: readonly string[], options: WorldOptions = {}): Promise<string> {
+  const world = new CliWorld(options);
+  const code = await Promise.race([run(line, world), world.nodeStarts.promise]);
+  assertEquals([code, world.addresses], [2, []], `${line}: ${JSON.stringify(options)}`);
+  return world.stderr;
+}
+
+function refusalOfFile(settings: unknown): Promise<string> {
+  return refusal(["server", "--config-path", "node.json"], {
+    files: { "node.json": JSON.stringify(settings) },
+  });
+}
+
+/** Connects in a simulated network that has no nodes. */
+function connect(options: ConnectOptions): Promise<Client> {
+  const environment = new Simulation({ seed: 1 }).environment("client");
+  return Client.connect("node:1", { ...options, environment });
+}
+
+function assertIncludes(text: string, part: string): void {
+  assert(text.includes(part), `expected "${part}" in: ${text}`);
+}
+
+const BAD_PATHS: readonly (readonly [path: string, cause: string])[] = [
+  ["~/backups", "begins with ~"],
+  ["~anna/data", "begins with ~"],
+  ["~\\data", "begins with ~"],
+  ["$HOME/data", "not expanded"],
+  ["/var/lib/${NODE}", "not expanded"],
+  ["/data/$(hostname)", "not expanded"],
+  ["$env:APPDATA\\denamo", "not expanded"],
+  ["%APPDATA%\\denamo", "not expanded"],
+  ["%S/denamo", "not expanded"],
+  ["/data/{{ name }}", "not expanded"],
+  ["data # the SSD", "a comment"],
+  ["D:\temp\node", "in JSON, write each \\ as \\\\"],
+  ['C:\\my data"', "a stray quote"],
+  ["\u200b/data", "an invisible character"],
+  ["s3://bucket/monday", "a URL"],
+];
+
+Deno.test("a data directory with a leftover of a shell or an editor is rejected at every entrance", async () => {
+  for (const [path, cause] of BAD_PATHS) {
+    const messages = [
+      await refusal(["server", "--storage-path", path]),
+      await refusal(["server"], { variables: { DENAMO_STORAGE_PATH: path } }),
+      await refusalOfFile({ storage: { path } }),
+      assertThrows(() => resolveSettings({ storage: { path } }), RangeError).message,
+    ];
+    for (const message of messages) {
+      assertIncludes(message, cause);
+      assertIncludes(message, "move its directory");
+    }
+  }
+  for (const path of ["data ", "data\r", "'data'", "Donn\ufffdes"]) {
+    assertIncludes(await refusalOfFile({ storage: { path } }), "move its directory");
+  }
+});
+
+Deno.test("commands reject such a directory as an argument too", async () => {
+  for (const [path, cause] of BAD_PATHS) {
+    for (const line of [["backup", "--all"], ["backup"], ["restore", "monday"], ["cluster", "--data"]]) {
+      assertIncludes(await refusal([...line, path]), cause);
+    }
+  }
+});
+
+Deno.test("a zone with a leftover is rejected by nodes and clients", async () => {
+  const zones = {
+    "east ": "white space",
+    "\u00a0east": "white space",
+    "New\u00a0York": "a no-break space",
+    "'east'": "quotes",
+    "${ZONE}": "not expanded",
+  };
+  for (const [zone, cause] of Object.entries(zones)) {
+    assertIncludes(await refusal(["server", "--zone", zone]), cause);
+    assertIncludes(await refusalOfFile({ zone }), cause);
+    assertIncludes(await refusal(["get", "key", "--zone", zone]), cause);
+    assertThrows(() => resolveSettings({ zone }), RangeError, cause);
+    await assertRejects(() => connect({ zone }), Error, cause);
+  }
+});
+
+Deno.test("a number with a unit is rejected with the unit that the setting has", async () => {
+  assertIncludes(await refusalOfFile({ memory: "2GB" }), "a number of MiB without a unit");
+  assertIncludes(await refusal(["server", "--storage-reserve", "1.5 GiB"]), "a number of MiB");
+  const variables = { DENAMO_HEARTBEAT_INTERVAL: "1s" };
+  assertIncludes(await refusal(["server"], { variables }), "a number of milliseconds");
+});
+
+Deno.test("only commas separate the prefixes of a user", async () => {
+  const line = ["user", "rights", "york", "--role", "read", "--prefixes"];
+  const cases = { "New York:": ["New York:"], "New York:,a:, b:": ["New York:", "a:", "b:"] };
+  for (const [text, prefixes] of Object.entries(cases)) {
+    const world = new CliWorld({ admin: { changeUser: { ok: true } } });
+    assertEquals(await run([...line, text], world), 0);
+    assertEquals(world.asked, [["changeUser", {
+      name: "york",
+      rights: { role: "read", prefixes },
+      password: null,
+    }]]);
+  }
+  for (const text of ["New ", "a: ,b:", "a:\nb:"]) {
+    assertIncludes(await refusal([...line, text]), "white space");
+  }
+});
+
+Deno.test("a reference to a secret is not taken as the secret, and is not shown", async () => {
+  const references = [
+    "/run/credentials/denamo.service/cluster.secret",
+    "/run/secrets/production/europe/keyvalue",
+    "/Users/Anna/Library/Application Support/denamo/Cluster.secret",
+    "secrets/production/europe-west/key-value",
+    "C:\\ProgramData\\denamo\\ProductionCluster",
+    "$CREDENTIALS_DIRECTORY/productionCluster",
+    "${KEY_VALUE_STORE_PRODUCTION_SHARED_TOKEN}",
+    "$KEY_VALUE_STORE_PRODUCTION_SHARED_TOKEN",
+    "%KEY_VALUE_STORE_PRODUCTION_SHARED_TOKEN%",
+    "$(cat /etc/denamo/production/cluster.secret)",
+    "{{ vault_key_value_store_production_token }}",
+    "op://Production/KeyValueStore/SharedToken",
+  ];
+  for (const reference of references) {
+    const message = await refusal(["server"], { variables: { DENAMO_SECRET: reference } });
+    assertMatch(message, /DENAMO_SECRET_PATH; .*rotate the secret/);
+    assert(!message.includes(reference));
+    assertIncludes(await refusal(["server", "--secret-path", "s"], { files: { s: reference } }), "rotate");
+    assertThrows(() => resolveSettings({ secrets: [reference] }), RangeError, "rotate");
+    assertThrows(() => secretStepSchema({ step: "add", secret: reference }, ""));
+  }
+  const existing = "/Volumes/SSD/KeyValue/ProductionToken1";
+  const options = { variables: { DENAMO_SECRET: existing }, files: { [existing]: SECRET } };
+  assertIncludes(await refusal(["server"], options), "DENAMO_SECRET_PATH");
+});
+
+Deno.test("a secret in base64 may begin with a slash, also during a rotation", () => {
+  const secrets = [`/${SECRET}/a`, `${OTHER}-_`];
+  assertEquals(
+    secretsFrom(new CliWorld({ variables: { DENAMO_SECRET: secrets.join(" ") } }), undefined),
+    secrets,
+  );
+});
+
+Deno.test("the API rejects a secret or a password that the command line would have read differently", async () => {
+  const cases = {
+    [`${SECRET}\n`]: "ends with a newline",
+    [`${SECRET}\r\n`]: "ends with a newline",
+    [`\ufeff${SECRET}`]: "white space",
+    [`"${SECRET}"`]: "quotes",
+    [`${SECRET} ${OTHER}`]: "several secrets",
+  };
+  for (const [secret, cause] of Object.entries(cases)) {
+    const options: NodeOptions = { secrets: [secret] };
+    assertThrows(() => resolveSettings(options), RangeError, cause);
+    const { message } = await assertRejects(
+      () => connect({ secrets: [secret] }),
+      Error,
+      cause,
+    );
+    assert(!message.includes(SECRET));
+  }
+  const login = { user: "shop", password: `${SECRET}\n`, authority: "" };
+  await assertRejects(() => connect(login), Error, "password ends with a newline");
+});
+
+Deno.test("the error for a secret file names a wrapped secret, a comment, quotes and a variable's name", async () => {
+  const cases = {
+    [`${SECRET}${OTHER}\n${SECRET.slice(0, 22)}==\n`]: "wrapped over several lines",
+    [`${SECRET} # production\n`]: "remove comments",
+    [`"${SECRET}" \r\n`]: "quotes",
+    [`DENAMO_SECRET=${SECRET}\n`]: "the name of a variable",
+  };
+  for (const [s, cause] of Object.entries(cases)) {
+    assertIncludes(await refusal(["server", "--secret-path", "s"], { files: { s } }), cause);
+  }
+});
+
+Deno.test("a secret file in UTF-16 can be rotated", async () => {
+  const world = new Simulation({ seed: 1 });
+  const { disk } = world.environment("a");
+  const bytes = Buffer.from(`\ufeff${SECRET}\r\n`, "utf16le");
+  await world.complete(makeDurableDirectory(disk, "etc"));
+  await world.complete(writeFile(disk, "etc/secret", (file) => writeAll(file, [bytes], 0)));
+  assertEquals(
+    await world.complete(new SecretFile(disk, "etc/secret").save({ step: "add", secret: OTHER })),
+    null,
+  );
+  assertEquals(decodeUtf8(world.disk("a").snapshot().get("etc/secret")!), `${SECRET}\n${OTHER}\n`);
+});
+
+Deno.test("control characters in results and errors are printed as escapes", async () => {
+  const [raw, escaped] = ["a\n\x1b[31m\x9bb", "a\\n\\u001b[31m\\u009bb"];
+  const admin = { users: { users: [{ name: raw, role: "read", prefixes: [raw] }], ageMs: 0 } };
+  const unreachable = Object.assign(new FakeRequestError("connect", true), { message: raw });
+  const cases: [line: string[], options: WorldOptions][] = [
+    [["user", "list"], { admin, interactive: true }],
+    [["user", "list"], { admin }],
+    [["user", "list"], { unreachable }],
+    [["server", "--config-path", "f"], { files: { f: raw } }],
+    [["server", "--config-path", "f"], { files: { f: JSON.stringify({ [raw]: 1 }) } }],
+    [["status", "--config-path", "f"], { files: { f: raw } }],
+    [["server"], { variables: { DENAMO_PORT: raw } }],
+    [["status", raw], {}],
+    [[raw], {}],
+  ];
+  for (const [line, options] of cases) {
+    const world = new CliWorld(options);
+    await run(line, world);
+    const output = world.stdout + world.stderr;
+    assertIncludes(output, escaped);
+    assert(!/[^\n\P{Cc}]/u.test(output), output);
+  }
+});
