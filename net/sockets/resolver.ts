@@ -7,26 +7,27 @@
  * checks a member's new address, because that check must connect within the handshake's own timeout.
  *
  * The idea: a look-up has its own timeout, and callers wait in full only for the first look-up of a name. If a later
- * look-up is slow, they use the cached addresses (RFC 8767). Concurrent callers share one look-up, because each look-up
- * occupies a thread.
+ * look-up is slow or fails, they use the cached addresses (RFC 8767). Only the answer that a name does not exist removes
+ * its addresses. Concurrent callers share one look-up, because each look-up occupies a thread.
  */
 
 import { lookup } from "node:dns/promises";
 import { type Clock, NetworkError, type Timer } from "../../storage/env/environment.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
+import { BoundedMap } from "../../storage/util/bounded_map.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
 /** How long a caller waits for a DNS look-up before it falls back to the host's cached addresses. */
 const STALE_AFTER_MS = 200;
-/** The maximum number of host names in the cache. At this limit the cache is cleared. */
-const MAX_NAMES = 4_096;
+/** The cache keeps the addresses of at least this many host names, and forgets those that were looked up earlier. */
+const CACHED_NAMES = 4_096;
 
 export function isIpAddress(host: string): boolean {
   return host.includes(":") || /^[\d.]+$/.test(host);
 }
 
 export class Resolver {
-  readonly #previous = new Map<string, readonly string[]>();
+  readonly #previous = new BoundedMap<string, readonly string[]>(CACHED_NAMES);
   readonly #running = new Map<string, Promise<readonly string[]>>();
 
   constructor(
@@ -50,9 +51,11 @@ export class Resolver {
 
   #begin(host: string): Promise<readonly string[]> {
     const running = this.lookUp(host).then((addresses) => {
-      if (this.#previous.size >= MAX_NAMES) this.#previous.clear();
       this.#previous.set(host, addresses);
       return addresses;
+    }, (error) => {
+      if (error.code === "ENOTFOUND") this.#previous.delete(host);
+      return this.#previous.get(host) ?? Promise.reject(error);
     }).finally(() => this.#running.delete(host));
     this.#running.set(host, running);
     return running;

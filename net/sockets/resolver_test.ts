@@ -26,6 +26,31 @@ Deno.test("only the first slow look-up of a name is awaited, and a fast one give
   assertEquals(await resolveTwice(), "10.0.0.4,10.0.0.4 after 10");
 });
 
+Deno.test("a failed look-up gives the cached address, however fast it fails, until the name is removed", async () => {
+  for (const delayMs of [5, 400]) {
+    const clock = new FakeClock();
+    let code: string | null = null;
+    const resolver = new Resolver(clock, async () => {
+      await sleep(clock, delayMs);
+      if (code !== null) throw Object.assign(new Error("failed"), { code });
+      return ["10.0.0.1"];
+    });
+    const resolveWith = async (failure: string | null) => {
+      code = failure;
+      const found = resolver.resolve("db").then(String, (error) => error.code);
+      await clock.advance(1_000);
+      return await found;
+    };
+    assertEquals(await resolveWith("EAI_AGAIN"), "EAI_AGAIN");
+    assertEquals([await resolveWith(null), await resolveWith("EAI_AGAIN")], ["10.0.0.1", "10.0.0.1"]);
+    await resolveWith("ENOTFOUND");
+    assertEquals([await resolveWith("ENOTFOUND"), await resolveWith("EAI_AGAIN")], [
+      "ENOTFOUND",
+      "EAI_AGAIN",
+    ]);
+  }
+});
+
 Deno.test("a look-up that never ends fails with a timeout", async () => {
   const clock = new FakeClock();
   const resolver = new Resolver(clock, () => new Promise(() => {}));
