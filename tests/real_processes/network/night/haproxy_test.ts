@@ -25,11 +25,12 @@ import {
  */
 const RECOVERY_MS = 12_000;
 
-/** Starts HAProxy with the shipped file, in which only addresses and the directory are replaced. */
+/** Starts HAProxy with the shipped file, in which addresses and the directory are replaced. It keeps its user. */
 function haproxy(directory: string, port: number, redisPorts: number[], httpPorts: number[]): Running {
   const settings = Deno.readTextFileSync(new URL("cli/conf/haproxy.cfg", ROOT))
     .replace("127.0.0.1:6379", `127.0.0.1:${port}`)
     .replace("/etc/denamo", directory)
+    .replace(/^ +(user|group|chroot) .*\n/gm, "")
     .replace(
       /node(\d)\.example:6379 port 9001/g,
       (_, n) => `127.0.0.1:${redisPorts[n - 1]} port ${httpPorts[n - 1]}`,
