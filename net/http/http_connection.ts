@@ -2,17 +2,22 @@
  * The connection of one HTTP client. It answers requests in order, as HTTP requires. Tight limits apply until the
  * client has logged in (`login_guard.ts`).
  *
+ * A request that has run gets its answer, even if the client has closed its sending side, has pipelined thousands of
+ * requests, or has followed it with an invalid one.
+ *
  * A connection becomes stale when its client may have timed out and moved to another node (`actors/kv/staleness.ts`).
  * It is then drained as in a graceful shutdown: it answers the requests that have already run, refuses the remaining
  * writes, and closes after the last response.
  */
 
+import type { Buffer } from "node:buffer";
 import type { ConnectionPool, PooledConnection } from "./connection_pool.ts";
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Log } from "../../storage/env/environment.ts";
 import type { Stalls } from "../../actors/runtime/stalls.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import {
+  bufferedBytesOf,
   createRequest,
   describeClient,
   discardBody,
@@ -35,9 +40,16 @@ import { type MemoryBudget, MemoryReservation } from "../../actors/runtime/memor
 import { NO_MEMORY } from "../../actors/calls/large_calls.ts";
 import type { Staleness } from "../../actors/kv/staleness.ts";
 import { BufferedInput } from "./buffered_input.ts";
+import { ParserFeed } from "./parser_feed.ts";
 
-/** The maximum number of unanswered requests on one connection. A connection that exceeds it is closed. */
+/** With this many unanswered requests, a connection reads no further ones until it has sent an answer. */
 const MAX_WAITING = 32;
+/**
+ * The parser gets at least this many bytes at once, so that a single small request needs no search for its end. The
+ * requests in one slice may exceed `MAX_WAITING`.
+ */
+const MIN_SLICE_BYTES = 1024;
+const END_OF_HEADERS = "\r\n\r\n";
 
 /** The phases of a connection. They start once the pool has admitted it and its TLS handshake is complete. */
 type Phase =
@@ -85,6 +97,11 @@ export class HttpConnection {
   readonly #client: HttpClient;
   /** Null if the client need not log in. */
   readonly #loginGuard: LoginGuard | null;
+  readonly #feed: ParserFeed;
+  /** The newest request that was accepted. Only its body can be incomplete. */
+  #newest: IncomingMessage | null = null;
+  /** The error that ends the connection, once the complete requests before it are answered. */
+  #refusal: HttpAnswer | null = null;
   /** Tells whether the user of the last login has been changed or removed since. Null before a login. */
   #isRevoked: (() => boolean) | null = null;
   /** The answers that are not completely sent yet. */
@@ -102,6 +119,16 @@ export class HttpConnection {
     this.#client = describeClient(socket);
     const isTrusted = this.#client.isLocal && !port.node.hasUsers;
     this.#loginGuard = isTrusted ? null : new LoginGuard(socket, (error) => this.onBadRequest(error));
+    this.#feed = new ParserFeed(socket, {
+      take: (bytes) => {
+        const count = Math.min(bytes.length, this.#sliceBytes(bytes));
+        return count === 0 ? 0 : this.#loginGuard?.allow(count) ?? count;
+      },
+      isDiscarding: () => this.#isDiscarding(),
+    });
+    socket.once("end", () => {
+      if (this.#newest?.complete === false) this.onBadRequest(new Error("its body is incomplete"));
+    });
   }
 
   /** Whether the connection has a request in flight or an open event stream. */
@@ -119,34 +146,57 @@ export class HttpConnection {
     return [...this.#waiting].filter((response) => !response.writableFinished);
   }
 
+  // --- the input --------------------------------------------------------------------------------------------
+
+  /** Returns how many bytes the parser may get at once: a body, or the bytes up to the end of a request's headers. */
+  #sliceBytes(bytes: Buffer): number {
+    if (this.#isDiscarding()) return bytes.length;
+    if (this.#waiting.size >= MAX_WAITING) return 0;
+    if (this.#newest?.complete === false) {
+      return Math.max(MIN_SLICE_BYTES, bufferedBytesOf(this.#newest).body);
+    }
+    const at = bytes.length <= MIN_SLICE_BYTES ? -1 : bytes.indexOf(END_OF_HEADERS, MIN_SLICE_BYTES);
+    return at === -1 ? bytes.length : at + END_OF_HEADERS.length;
+  }
+
+  /**
+   * Whether no further input is needed. It is still read, because closing a socket with unread input resets the
+   * connection, which may destroy the last answers. After an error it must not be parsed: `node:http` has then released
+   * the parser, and may have given it to another connection.
+   */
+  #isDiscarding(): boolean {
+    if (this.#refusal !== null) return true;
+    return this.#phase === "ending" && this.#newest?.complete !== false;
+  }
+
   // --- from a request to its answer -------------------------------------------------------------------------
 
   onRequest(request: IncomingMessage, response: ServerResponse, mustContinue: boolean): void {
     const { socket, port: { pool, stalls, node } } = this;
-    if (this.#waiting.size >= MAX_WAITING) {
-      socket.destroy();
-      return;
-    }
     if (this.#phase === "ending") return;
     this.#loginGuard?.onRequest();
     const ambiguity = findFramingAmbiguity(request);
     if (ambiguity !== null) this.#phase = "ending";
     const isFirst = this.#waiting.size === 0;
     const buffered = new BufferedInput(pool, request, isFirst);
-    // No memory for this pipelined request. Close the connection, because even refusing the request would keep it in
-    // memory until the earlier ones are answered.
-    if (!buffered.hasRoom && !isFirst) {
-      socket.destroy();
-      return;
-    }
+    // End the connection if there is no memory for a pipelined request, because more of them would pile up behind it.
+    if (!buffered.hasRoom && !isFirst) return this.#refuse(failed(NO_MEMORY));
+    this.#newest = request;
     this.#waiting.add(response);
     const arrival = { request, response, arrivedAt: stalls.tick(), mustContinue, buffered };
     const onTurn = async () => {
-      if (ambiguity !== null) {
-        writeAnswer(response, failed(definiteFailure("bad-request", ambiguity), { connection: "close" }));
-      } else if (!socket.destroyed && !this.#loginGuard?.isAnswered) await this.#serve(arrival);
+      if (socket.writable && !this.#loginGuard?.isAnswered) {
+        if (ambiguity === null) await this.#serve(arrival);
+        else {writeAnswer(
+            response,
+            failed(definiteFailure("bad-request", ambiguity), { connection: "close" }),
+          );}
+      }
       await discardBody(request);
       this.#waiting.delete(response);
+      if (this.#waiting.size === 0) this.#newest = null;
+      this.#sendRefusalIfDue();
+      this.#feed.resume();
       pool.onAnswer(this.accepted.pooled, response.statusCode === 503);
     };
     this.#last = this.#last.then(onTurn).catch((error) => {
@@ -202,7 +252,7 @@ export class HttpConnection {
     });
     const isStale = (writtenKey?: Uint8Array) =>
       this.accepted.staleness.isStale(
-        { hasHungUp: this.socket.destroyed, lastActiveAt: arrivedAt },
+        { hasHungUp: this.#mayHaveLeft(), lastActiveAt: arrivedAt },
         writtenKey,
       );
     return {
@@ -214,6 +264,7 @@ export class HttpConnection {
       onLogin: (isRevoked) => {
         this.#isRevoked = isRevoked;
         this.#loginGuard?.onLogin();
+        this.#feed.resume();
         if (!buffered.hasRoom) throw new HttpError(NO_MEMORY);
       },
     };
@@ -243,6 +294,11 @@ export class HttpConnection {
 
   // --- the end of the connection ----------------------------------------------------------------------------
 
+  /** A client that has closed its socket looks like one that has closed only its sending side, and still waits. */
+  #mayHaveLeft(): boolean {
+    return this.socket.destroyed || this.socket.readableEnded || this.#feed.isBehind;
+  }
+
   /**
    * Whether the connection should close because it is stale or its user was changed or removed. Being stale for just
    * some keys is enough, so that the client reconnects before many writes are refused.
@@ -260,8 +316,12 @@ export class HttpConnection {
     if (isLast || this.#loginGuard?.isAnswered) response.setHeader("connection", "close");
   }
 
-  /** Closes the connection if it is idle, and is stale or its login was revoked. Called several times a second. */
+  /**
+   * Ends an event stream whose client may have left. Closes the connection if it is idle, and is stale or its login was
+   * revoked. Called several times a second.
+   */
   sweep(): void {
+    if (this.socket.readableEnded) this.endStream();
     if (this.#phase === "ending" || this.#waiting.size > 0 || !this.#isOutdated()) return;
     this.#phase = "ending";
     this.socket.end();
@@ -273,18 +333,27 @@ export class HttpConnection {
 
   /** Refuse a request that is not valid HTTP, or did not arrive in time. */
   onBadRequest({ code, message }: Error & { readonly code?: string }): void {
-    const { socket } = this;
-    this.#phase = "ending"; // serve no more requests, or the client would take the error for their response
-    const [first] = this.#waiting;
-    // If an earlier request is unanswered, close without an error: the client would mistake it for that answer.
-    const isEarlier = this.#waiting.size > 1 ||
-      (first !== undefined && (first.req.complete || first.headersSent));
-    if (isEarlier || !socket.writable) {
-      socket.destroy();
-      return;
-    }
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
     const why = isLate ? "the request took too long" : `this is not a valid HTTP request: ${message}`;
-    endWithAnswer(socket, plain(`${why}\n`, isLate ? 408 : 400));
+    if (this.socket.writable) this.#refuse(plain(`${why}\n`, isLate ? 408 : 400));
+    else this.socket.destroy();
+  }
+
+  /** Accepts no more input, and ends the connection with an error for the request that is arriving. */
+  #refuse(answer: HttpAnswer): void {
+    if (this.#isDiscarding()) return; // an earlier answer already ends the connection
+    this.#phase = "ending";
+    this.#refusal = answer;
+    this.socket.removeAllListeners("end"); // or `node:http` would close the connection before the error is sent
+    this.#sendRefusalIfDue();
+  }
+
+  /** The error must follow the answers to all earlier requests, or the client would mistake it for one of them. */
+  #sendRefusalIfDue(): void {
+    if (this.#refusal === null || !this.socket.writable) return;
+    const [first] = this.#waiting;
+    if (first?.req.complete) return;
+    if (first?.headersSent) this.socket.destroy();
+    else endWithAnswer(this.socket, this.#refusal);
   }
 }

@@ -12,6 +12,7 @@
  *  1. A new connection waits, unread, until `connection_pool.ts` admits it. If it waits too long, it is refused; with
  *     TLS it is closed without an answer.
  *  2. `http_connection.ts` charges the headers to the memory budget, and queues the request behind earlier ones.
+ *     While that queue is full, further requests stay in the socket.
  *  3. `http_actor.ts` finds the route, and checks the login. The body is read when the node's budget has memory for it.
  *  4. The route calls `Kv`, where the call waits for a permit (`REFUSE_LATE` in `actors/kv/overload_policy.ts`).
  *     A PUT without a context then waits for the other writes of its key. At the coordinator it may end
@@ -33,6 +34,7 @@ import { RealClock } from "../../storage/env/real/clock.ts";
 import { Stalls } from "../../actors/runtime/stalls.ts";
 import {
   addBackpressure,
+  answerHalfClosed,
   closeOnInvalidTls,
   deferConnections,
   tlsSocketOver,
@@ -149,6 +151,7 @@ export class HttpPort {
       isBusy: () =>
         this.#secure !== null && this.#requestsInFlight >= BUSY_REQUESTS && node.admission.isSaturated,
     });
+    answerHalfClosed(server);
     const handOver = deferConnections(server);
     server.on("connection", (tcp) => this.#onAccept(tcp, handOver));
     server.on("secureConnection", (socket) => this.#setUp(socket, () => this.#onConnection(socket)));
@@ -294,6 +297,7 @@ export class HttpPort {
       socket.destroy();
       return;
     }
+    socket.allowHalfOpen = true; // only now, so that a client that leaves during its TLS handshake is dropped at once
     this.#connections.set(socket, new HttpConnection(socket, accepted, this));
     socket.once("close", () => this.#connections.delete(socket));
   }

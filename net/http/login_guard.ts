@@ -5,16 +5,14 @@
  * unauthenticated client gets a few KiB, a few seconds, and one answer. That is enough for a probe, for the metrics, or
  * for a login.
  *
- * The parser of `node:http` would read all that arrives, and make objects for each request and HTTP chunk in it. So
- * this guard sits between the socket and the parser. At the byte limit, it stops reading. If the headers are
- * still incomplete then, it refuses the client.
+ * The guard limits the bytes that reach the parser (`parser_feed.ts`). If the headers are still incomplete at that
+ * limit, it refuses the client.
  */
 
 import type { IncomingMessage } from "node:http";
 import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { RealClock } from "../../storage/env/real/clock.ts";
-import { detachHttpParser, isPausedByHttp } from "../sockets/deno_internals.ts";
 
 /** The most that a client may send before its login. It leaves room for a long key, and for a browser's cookies. */
 const UNAUTHENTICATED_BYTES = 16 * 1024;
@@ -55,7 +53,6 @@ export class LoginGuard {
 
   /** @param refuse sends an error to the client, if that is possible. The socket is closed afterwards. */
   constructor(readonly socket: IncomingMessage["socket"], refuse: (error: Error) => void) {
-    const parse = detachHttpParser(socket);
     const deadline = clock.now() + LIMITS.handshakeMs;
     const poll = () => {
       let error: Error | null = null;
@@ -68,7 +65,6 @@ export class LoginGuard {
     };
     this.#timer = clock.after(POLL_MS, poll);
     socket.once("close", () => this.#timer.cancel());
-    socket.on("data", (bytes: Uint8Array) => this.#onData(bytes, parse));
   }
 
   get phase(): LoginPhase {
@@ -88,7 +84,6 @@ export class LoginGuard {
   linger(): Promise<void> {
     this.#phase = "lingering";
     this.#leftBytes = 0;
-    this.#stopReading();
     this.#timer.cancel();
     this.#timer = clock.after(LINGER_MS, () => this.socket.destroy());
     return new Promise((resolve) => this.socket.once("close", resolve));
@@ -103,23 +98,14 @@ export class LoginGuard {
   onLogin(): void {
     this.#phase = "logged-in";
     this.#timer.cancel();
-    if (!this.#isStopped) return;
-    this.#isStopped = false;
-    if (!isPausedByHttp(this.socket)) this.socket.resume();
   }
 
-  #onData(bytes: Uint8Array, parse: (bytes: Uint8Array) => void): void {
-    if (this.#phase === "logged-in") return parse(bytes);
-    const count = Math.min(bytes.length, this.#leftBytes, CHUNK_BYTES);
+  /** Returns how many of `wantedBytes` the parser may get now, and counts them as used. */
+  allow(wantedBytes: number): number {
+    if (this.#phase === "logged-in") return wantedBytes;
+    const count = Math.min(wantedBytes, this.#leftBytes, CHUNK_BYTES);
     this.#leftBytes -= count;
-    if (count === 0) this.#stopReading();
-    else parse(bytes.subarray(0, count));
-    // Push the remaining bytes back. The socket emits them again, unless it is paused.
-    if (count < bytes.length && !this.socket.destroyed) this.socket.unshift(bytes.subarray(count));
-  }
-
-  #stopReading(): void {
-    this.#isStopped = true;
-    this.socket.pause();
+    if (count === 0) this.#isStopped = true;
+    return count;
   }
 }

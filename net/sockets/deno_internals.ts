@@ -159,6 +159,15 @@ export function deferConnections(server: Server): (tcp: Socket) => void {
 }
 
 /**
+ * Makes a server of `node:http` or `node:https` answer the requests of a client that has closed its sending side
+ * (RFC 9112, section 9.6). By default, the server closes the connection as soon as the input ends.
+ */
+export function answerHalfClosed(server: Server): void {
+  partOf(server, "httpAllowHalfOpen", "boolean");
+  Reflect.set(server, "httpAllowHalfOpen", true);
+}
+
+/**
  * Detaches a new socket from the `node:http` parser, which otherwise reads everything that arrives. Returns a function
  * that feeds bytes to the parser. The caller receives those bytes through the socket's `data` event.
  */

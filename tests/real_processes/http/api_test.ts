@@ -428,9 +428,6 @@ Deno.test("HTTP: requests that a client sends without waiting are answered in th
   const answers = await exchange(connectWithTls(http.port), requests.join(""));
   assertEquals([...answers.matchAll(/\r\n\r\n(\d)/g)].map(([, body]) => body), ["0", "1", "2"]);
   assertEquals(http.paths.splice(0), ["/1", "/2", "/3"]);
-  // A client that sends requests without end, and reads no answers, is disconnected.
-  const received = await exchange(connectWithTls(http.port), requests[0]!.repeat(10_000));
-  assert(http.paths.length < 100, `${http.paths.length} requests, ${received.length} bytes`);
 });
 
 Deno.test("HTTP: while slow clients download large values, further requests for large values get 503, and requests for small values succeed", async () => {

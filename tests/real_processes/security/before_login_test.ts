@@ -15,6 +15,7 @@ import { Access } from "../../../actors/admin/access.ts";
 import { newAuthority, signedBy } from "../../../cli/common/certificates.ts";
 import { Client } from "../../../net/client/client.ts";
 import { LoginGuard } from "../../../net/http/login_guard.ts";
+import { ParserFeed } from "../../../net/http/parser_feed.ts";
 import { Node, type NodeOptions } from "../../../net/server/node.ts";
 import { encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { freePorts, newSecret, Scratch, sleep } from "../helpers/harness.ts";
@@ -168,6 +169,7 @@ Deno.test("before the login, the node does not parse the thousands of chunks in 
   let parsedBytes = 0;
   const server = createServer().on("connection", (socket) => {
     const loginGuard = new LoginGuard(socket, () => socket.destroy());
+    new ParserFeed(socket, { take: ({ length }) => loginGuard.allow(length), isDiscarding: () => false });
     server.on("request", (request) => {
       loginGuard.onRequest();
       request.on("data", ({ length }) => parsedBytes += length).on("error", () => {});
