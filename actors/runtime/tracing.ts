@@ -3,9 +3,9 @@
  *
  * Each step is recorded as a span. A request carries the id of its trace and the id of the span that sent it, in the
  * format of the W3C standard "Trace Context". So the spans of several nodes form one tree (Sigelman et al., "Dapper, a
- * Large-Scale Distributed Systems Tracing Infrastructure", 2010). An id is a prefix that differs for each process,
- * followed by a counter. So tracing draws no random numbers, and a simulated cluster behaves the same with and without
- * tracing.
+ * Large-Scale Distributed Systems Tracing Infrastructure", 2010). Ids are made from a counter and a seed that
+ * differs for each process. So tracing draws no random numbers, and a simulated cluster behaves the same with and
+ * without tracing.
  */
 
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/bytes.ts";
@@ -55,7 +55,7 @@ export interface Traced {
 export interface TraceExportStatus {
   /** How many spans the trace collector accepted. */
   readonly exported: number;
-  /** How many spans were dropped because the trace collector was too slow or could not be reached. */
+  /** How many spans were dropped because the trace collector rejected them, was too slow, or could not be reached. */
   readonly dropped: number;
 }
 
@@ -92,7 +92,7 @@ export class Tracer {
   /** The name of this node in spans. */
   readonly node: string;
   readonly #clock: Clock;
-  readonly #seed: Uint8Array;
+  readonly #seeds: Uint32Array;
   readonly #spans: Span[] = [];
   /** The index in `#spans` where the next span is stored. */
   #next = 0;
@@ -110,7 +110,7 @@ export class Tracer {
     this.node = node;
     this.#clock = clock;
     const name = encodeUtf8(process);
-    this.#seed = new Uint8Array(Uint32Array.from([1, 2, 3, 4], (seed) => murmur3(name, seed)).buffer);
+    this.#seeds = Uint32Array.from([1, 2, 3, 4], (seed) => murmur3(name, seed));
   }
 
   /** Create a trace context for a request that has none. Returns undefined if the request is not to be traced. */
@@ -123,7 +123,7 @@ export class Tracer {
     if (second !== this.#second) this.#begun = 0;
     this.#second = second;
     if (++this.#begun > TRACES_PER_SECOND) return undefined;
-    return concatBytes(this.#seed.subarray(0, 8), this.#newId(), new Uint8Array(8), Uint8Array.of(SAMPLED));
+    return concatBytes(this.#newTraceId(), new Uint8Array(8), Uint8Array.of(SAMPLED));
   }
 
   /**
@@ -145,7 +145,7 @@ export class Tracer {
   }
 
   #open(name: string, parent: Uint8Array): OpenSpan {
-    const trace = concatBytes(parent.subarray(0, PARENT_AT), this.#newId(), parent.subarray(FLAGS_AT));
+    const trace = concatBytes(parent.subarray(0, PARENT_AT), this.#newSpanId(), parent.subarray(FLAGS_AT));
     const beganAt = this.#clock.now();
     const startMs = this.#wallMs(beganAt);
     return new OpenSpan(trace, (attributes, error) => {
@@ -170,8 +170,14 @@ export class Tracer {
     this.onSpan?.(span);
   }
 
-  #newId(): Uint8Array {
-    const id = this.#seed.slice(8, 16);
+  /** Hashes the counter, because samplers keep or drop a trace by the bytes of its id, and expect them to be random. */
+  #newTraceId(): Uint8Array {
+    const unique = this.#newSpanId();
+    return new Uint8Array(this.#seeds.map((seed) => murmur3(unique, seed)).buffer);
+  }
+
+  #newSpanId(): Uint8Array {
+    const id = new Uint8Array(this.#seeds.slice(2).buffer);
     new DataView(id.buffer).setUint32(4, ++this.#ids);
     return id;
   }
@@ -236,10 +242,14 @@ export function traceIdOf(trace: Uint8Array): string {
   return toHex(trace.subarray(0, PARENT_AT));
 }
 
+/** `VERSION-TRACE-SPAN-FLAGS`, in hex. Versions after 00 may append further fields, which are ignored. */
+const TRACEPARENT =
+  /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})(-.*)?$/;
+
 /** Convert a W3C `traceparent` (`00-TRACE-SPAN-FLAGS`, in hex) to a trace context. Null if the text is not valid. */
 export function parseTraceparent(text: string): Uint8Array | null {
-  const match = /^(?!ff)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})$/.exec(
-    text,
-  );
-  return match && fromHex(match.slice(1).join(""));
+  const match = TRACEPARENT.exec(text);
+  if (match === null) return null;
+  const [, version, traceId, spanId, flags, rest] = match;
+  return version === "00" && rest !== undefined ? null : fromHex(`${traceId}${spanId}${flags}`);
 }

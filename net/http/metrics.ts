@@ -324,7 +324,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_spans_dropped_total: [
       "counter",
-      "Trace spans dropped because the collector was too slow or unreachable.",
+      "Trace spans dropped because the collector rejected them, was too slow or was unreachable.",
       traces && traces.dropped,
     ],
     process_cpu_seconds_total: [

@@ -4,10 +4,13 @@
  * a process starts or when a binary is compiled.
  *
  * No request waits for the exporter. If the collector is too slow or cannot be reached, spans are dropped and counted.
+ * If it asks for a retry, they are sent again after the pause that it names.
  */
 
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
 import type { Attribute, Span, TraceExportStatus, Tracer } from "../../actors/runtime/tracing.ts";
+import { type Backoff, backoffMs } from "../../storage/util/backoff.ts";
+import { type CollectorVerdict, readVerdict } from "./collector_verdict.ts";
 
 /** The address where Jaeger and OpenTelemetry's collector take traces by default. */
 export const JAEGER = "http://localhost:4318/v1/traces";
@@ -18,12 +21,16 @@ const PERIOD_MS = 1_000;
 const MAX_WAITING = 10_000;
 /** The time limits for sending spans, and for sending the last spans when the node stops. */
 const TIMEOUT_MS = 5_000, LAST_TIMEOUT_MS = 1_000;
+/** The pause before a retry, if the collector does not ask for a longer one. */
+const BACKOFF: Backoff = { minMs: PERIOD_MS, maxMs: 30_000 };
+/** A batch is dropped after this many refusals in a row, because the collector may never accept one of its size. */
+const MAX_REFUSALS = 5;
 
 export interface TraceExportOptions {
   /** The collector's address: `http://HOST[:PORT]/PATH`, or the same with `https`. */
   readonly endpoint: string;
   readonly tracer: Tracer;
-  readonly environment: Pick<Environment, "fetch" | "log">;
+  readonly environment: Pick<Environment, "clock" | "fetch" | "log">;
 }
 
 export class TraceExport {
@@ -34,6 +41,10 @@ export class TraceExport {
   #timers: Pick<Clock, "after"> | null = null;
   #exported = 0;
   #dropped = 0;
+  /** How often in a row the collector has asked for a retry. */
+  #refusals = 0;
+  /** Nothing is sent before this time, on the monotonic clock. */
+  #pausedUntil = -Infinity;
 
   constructor(readonly options: TraceExportOptions) {
     this.#url = new URL(options.endpoint);
@@ -56,11 +67,12 @@ export class TraceExport {
     this.#timers = null;
   }
 
-  /** Take no more spans, and send the waiting ones. Called when the node stops. */
+  /** Take no more spans, and send the waiting ones unless the collector has asked for a pause. Called when the node stops. */
   async close(): Promise<void> {
     this.options.tracer.onSpan = null;
     this.stop();
-    if (this.#waiting.length > 0) await this.#send(LAST_TIMEOUT_MS);
+    if (this.#waiting.length > 0 && this.#pauseMs() <= 0) await this.#send(LAST_TIMEOUT_MS);
+    this.#dropped += this.#waiting.splice(0).length;
   }
 
   #take(span: Span): void {
@@ -73,30 +85,47 @@ export class TraceExport {
   }
 
   #plan(): void {
-    this.#timer ??= this.#timers && this.#timers.after(PERIOD_MS, () => this.#send());
+    this.#timer ??= this.#timers &&
+      this.#timers.after(Math.max(PERIOD_MS, this.#pauseMs()), () => this.#send());
+  }
+
+  #pauseMs(): number {
+    return this.#pausedUntil - this.options.environment.clock.now();
   }
 
   async #send(timeoutMs = TIMEOUT_MS): Promise<void> {
-    const spans = this.#waiting;
-    this.#waiting = [];
-    try {
-      await this.#post(JSON.stringify(otlp(spans)), timeoutMs);
-      this.#exported += spans.length;
-    } catch (error) {
-      this.#dropped += spans.length;
-      const why = error instanceof Error ? error.message : String(error);
+    const { clock, log } = this.options.environment;
+    const spans = this.#waiting.splice(0);
+    const { accepted, why, retryAfterMs } = await this.#post(spans, timeoutMs);
+    if (why !== undefined) {
       const to = this.#url.origin + this.#url.pathname; // the rest of the address may contain a password
-      this.options.environment.log.warn("traces cannot be sent", { to, why });
+      log.warn(accepted > 0 ? "the trace collector reports a problem" : "traces cannot be sent", { to, why });
+    }
+    if (retryAfterMs === undefined) this.#refusals = 0;
+    else {
+      this.#pausedUntil = clock.now() + Math.max(retryAfterMs, backoffMs(BACKOFF, this.#refusals));
+      this.#refusals++;
+    }
+    const isRetried = this.#refusals % MAX_REFUSALS !== 0;
+    if (isRetried) {
+      this.#waiting = spans.concat(this.#waiting);
+      this.#dropped += this.#waiting.splice(MAX_WAITING).length;
+    } else {
+      this.#exported += accepted;
+      this.#dropped += spans.length - accepted;
     }
     this.#timer = null;
     if (this.#waiting.length > 0) this.#plan();
   }
 
-  async #post(body: string, timeoutMs: number): Promise<void> {
-    const request = { method: "POST", headers: { "content-type": "application/json" }, body };
-    const { status } = await this.options.environment.fetch(this.#url.href, request, timeoutMs);
-    if (status < 200 || status > 299) {
-      throw new Error(`the trace collector answered with the HTTP status ${status}`);
+  async #post(spans: readonly Span[], timeoutMs: number): Promise<CollectorVerdict> {
+    const { clock, fetch } = this.options.environment;
+    try {
+      const body = JSON.stringify(otlp(spans));
+      const request = { method: "POST", headers: { "content-type": "application/json" }, body };
+      return readVerdict(await fetch(this.#url.href, request, timeoutMs), spans.length, clock.wall());
+    } catch (error) {
+      return { accepted: 0, why: error instanceof Error ? error.message : String(error) };
     }
   }
 }

@@ -60,12 +60,31 @@ export function realEnvironment(options: RealOptions): Environment {
   };
 }
 
+/** Reading the body of a response stops after this many characters, so that a server cannot fill the node's memory. */
+const MAX_BODY_CHARACTERS = 64 * 1024;
+
+async function readStart({ body }: Response): Promise<string> {
+  let text = "";
+  try {
+    for await (const part of body?.pipeThrough(new TextDecoderStream()) ?? []) {
+      text += part;
+      if (text.length > MAX_BODY_CHARACTERS) break;
+    }
+  } catch {
+    // The status has arrived, and is still valid.
+  }
+  return text;
+}
+
 const realFetch: Environment["fetch"] = async (url, request, timeoutMs) => {
   const signal = AbortSignal.timeout(timeoutMs);
   try {
-    const { status, body } = await fetch(url, { ...request, redirect: "manual", signal });
-    await body?.cancel();
-    return { status };
+    const response = await fetch(url, { ...request, redirect: "manual", signal });
+    return {
+      status: response.status,
+      headers: Object.fromEntries(response.headers),
+      body: await readStart(response),
+    };
   } catch (error) {
     if (signal.aborted) {
       throw new NetworkError("timeout", `${new URL(url).host} did not answer in ${timeoutMs} ms`);

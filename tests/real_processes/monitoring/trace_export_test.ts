@@ -6,7 +6,7 @@
 import { newAuthority, signedBy } from "../../../cli/common/certificates.ts";
 import { realEnvironment } from "../../../net/sockets/real_environment.ts";
 import { NetworkError } from "../../../storage/env/environment.ts";
-import { assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { ROOT } from "../helpers/harness.ts";
 
 const LOCAL = { hostname: "127.0.0.1", port: 0, onListen: () => {} };
@@ -57,6 +57,22 @@ Deno.test("traces: spans count as dropped if the collector answers with a redire
   await using server = Deno.serve(LOCAL, () => new Response("", { status: 307, headers: { location: "/" } }));
   const printed = await exportSpan(`http://127.0.0.1:${server.addr.port}/v1/traces`);
   assertMatch(printed, /HTTP status 307\n\{"exported":0,"dropped":1\}/);
+});
+
+Deno.test("the real fetch returns the headers and the body of a response, but only the start of an endless body", async () => {
+  const part = new TextEncoder().encode("x".repeat(10_000));
+  await using server = Deno.serve(LOCAL, ({ url }) => {
+    const body = url.endsWith("endless")
+      ? new ReadableStream({ pull: (stream) => stream.enqueue(part) })
+      : "{}";
+    return new Response(body, { status: 429, headers: { "Retry-After": "7" } });
+  });
+  const { fetch } = realEnvironment({ node: "n" });
+  const send = (path: string) =>
+    fetch(`http://127.0.0.1:${server.addr.port}/${path}`, { method: "POST", headers: {}, body: "" }, 60_000);
+  const { status, headers, body } = await send("");
+  assertEquals([status, headers?.["retry-after"], body], [429, "7", "{}"]);
+  assert((await send("endless")).body!.length < 1_000_000);
 });
 
 Deno.test("the real fetch gives up on a server that never answers", async () => {
