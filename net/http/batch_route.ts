@@ -19,6 +19,7 @@ import {
   contentTypeOf,
   parseRequestOptions,
   READ_OPTIONS,
+  TRACE_HEADER,
   valuesJson,
   WRITE_OPTIONS,
 } from "./key_routes.ts";
@@ -69,6 +70,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
       "This is not a transaction: some operations may fail while others succeed. Operations on the same key " +
       "run in order, and all others run concurrently. The response has one result for each operation.",
     query: { ...READ_OPTIONS, ...WRITE_OPTIONS },
+    headers: TRACE_HEADER,
     body: { description: "The operations.", content: describeJson("Operations") },
     answers: describeAnswer("Results"),
     async answer({ request, scheduler, user, query: { r, w, ...both } }) {

@@ -42,9 +42,14 @@ const ESCAPED_BYTES = Uint8Array.from(
   (_, byte) => JSON.stringify(String.fromCharCode(byte)).length - 2,
 );
 
+export function isCollection({ contentType }: TypedBytes): boolean {
+  return contentType !== undefined && redisTypeOf({ contentType }) !== "string";
+}
+
 /** A collection is sent as JSON, unless the client accepts only its stored bytes. */
-export function wantsReadable({ contentType }: TypedBytes, accept: string | undefined): boolean {
-  if (contentType === undefined || redisTypeOf({ contentType }) === "string") return false;
+export function wantsReadable(stored: TypedBytes, accept: string | undefined): boolean {
+  if (!isCollection(stored)) return false;
+  const contentType = stored.contentType!;
   return accepts(accept, `${contentType}+json`) ||
     !(accepts(accept, contentType) || accepts(accept, "application/octet-stream"));
 }

@@ -6,7 +6,7 @@ import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
 import { DenamoError } from "../client/errors.ts";
 import { RedisClient } from "../redis/testing/redis_client.ts";
-import { simulatedHttp } from "./testing/simulated.ts";
+import { type SendToNode, simulatedHttp } from "./testing/simulated.ts";
 
 const SET = "application/vnd.denamo.set";
 const AB = '{"set":["a","b"]}';
@@ -67,6 +67,58 @@ Deno.test("HTTP shows a collection as JSON; a write of what was read gives a col
     assert(siblings.status === 300 && siblings.text.includes('"set":["a","b"]'));
     assertMatch((await get("multipart/mixed")).text, /set\+json\r\nContent-Length: 18\r\n.*\r\n\r\n\{"set":/);
   }));
+
+const [READABLE, STORED] = [{ accept: "*/*" }, { accept: "application/octet-stream" }];
+
+/** Writes a set through a node, and returns the tags of its readable form and of its stored bytes. */
+async function writeSet(send: SendToNode, node: number): Promise<[string, string]> {
+  await send(node, "PUT", `${PATH}?w=3`, { body: AB, headers: { "content-type": `${SET}+json` } });
+  const tagOf = async (headers: typeof STORED) =>
+    (await send(node, "GET", PATH, { headers })).headers["etag"]!;
+  return [await tagOf(READABLE), await tagOf(STORED)];
+}
+
+Deno.test("each form of a collection has its own ETag for caches and ranges, and If-Match accepts either", () =>
+  simulatedHttp({ seed: 1, node: { partitions: 4 } }, async (send) => {
+    const statusOf = async (method: string, headers: Record<string, string>) =>
+      (await send(1, method, PATH, { headers })).status;
+    const [readable, stored] = await writeSet(send, 0);
+    for (const [form, own, other] of [[READABLE, readable, stored], [STORED, stored, readable]] as const) {
+      const statusesWith = async (name: string, more = {}) => [
+        await statusOf("GET", { ...form, ...more, [name]: own }),
+        await statusOf("GET", { ...form, ...more, [name]: other }),
+      ];
+      assertEquals(await statusesWith("if-none-match"), [304, 200]);
+      assertEquals(await statusesWith("if-range", { range: "bytes=1-" }), [206, 200]);
+      assertEquals(await statusesWith("if-match"), [200, 200]);
+    }
+    for (const form of [0, 1]) {
+      const outdated = (await writeSet(send, 0))[form]!;
+      const current = (await writeSet(send, 0))[form]!;
+      assertEquals(await statusOf("PUT", { "if-match": outdated }), 412);
+      assertEquals(await statusOf("PUT", { "if-none-match": current }), 412);
+      assertEquals(await statusOf("PUT", { "if-match": current }), 204);
+    }
+  }));
+
+Deno.test("until the last member is upgraded from 0.1.0, both forms of a collection have the ETag that it accepts", async () => {
+  let oldIndex: number | null = 2;
+  const internals = (index: number) => index === oldIndex ? { version: { major: 9, minor: 0 } } : {};
+  await simulatedHttp({ seed: 1, node: { partitions: 4 }, internals }, async (send, cluster) => {
+    await cluster.sleep(2_000);
+    const [readable, stored] = await writeSet(send, 0);
+    const { etag } = JSON.parse(
+      (await send(0, "GET", PATH, { headers: { accept: "application/json" } })).text,
+    );
+    assertEquals([readable, stored], [etag, etag]);
+    await cluster.stop(2);
+    oldIndex = null;
+    await cluster.start(2);
+    await cluster.heal();
+    assert((await send(0, "GET", PATH, { headers: STORED })).headers["etag"] !== stored);
+    assertEquals((await send(0, "PUT", PATH, { headers: { "if-match": stored } })).status, 204);
+  });
+});
 
 Deno.test("the native client shows a collection as JSON, and cannot turn it into something else by accident", () =>
   simulatedHttp({ seed: 2 }, async (_, cluster) => {

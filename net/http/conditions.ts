@@ -34,7 +34,7 @@ export interface Preconditions {
 
 /** A write with conditions. A `value` of null deletes the key. */
 export interface ConditionalWrite
-  extends Preconditions, Pick<KvWriteOptions, "ttlMs" | "contentType" | "timeoutMs" | "trace"> {
+  extends Preconditions, Pick<KvWriteOptions, "ttlMs" | "contentType" | "timeoutMs"> {
   readonly user: User | null;
   readonly key: Uint8Array;
   readonly value: Uint8Array | null;
@@ -58,6 +58,8 @@ export type ConditionalOutcome =
   | Failure;
 
 const TAG = /(?:W\/)?"(?!\*")[^"]*"/g;
+/** The end of the tag of a collection's stored bytes. */
+const STORED_FORM = '-stored"';
 const ABSENT: GetOutcome = { ok: true, values: [], context: new Uint8Array(0) };
 const TOO_BUSY = definiteFailure(
   "overloaded",
@@ -75,6 +77,21 @@ export function entityTagOf(values: readonly SiblingValue[]): string | null {
     `${writtenMs} ${crc32c} ${value.length} ${expiresMs} ${contentType}`
   );
   return tagOf(parts.sort().join("\n")); // a rewrite by the leader may change the order of siblings
+}
+
+/**
+ * Returns the tag of a collection's stored bytes, given the tag of the key, which its readable form carries. Two forms
+ * must not share a strong tag (RFC 9110, section 8.8.1), or a resumed download could join parts of both.
+ */
+export function storedFormTagOf(tag: string): string {
+  return `${tag.slice(0, -1)}${STORED_FORM}`;
+}
+
+/** Returns conditions on the key's version, in which the tags of both forms of a collection mean the same. */
+export function forEitherForm({ ifMatch, ifNoneMatch }: Preconditions): Preconditions {
+  const ofKey = (tags: EntityTags | undefined) =>
+    typeof tags === "object" ? tags.map((tag) => tag.replace(STORED_FORM, '"')) : tags;
+  return { ifMatch: ofKey(ifMatch), ifNoneMatch: ofKey(ifNoneMatch) };
 }
 
 /**
@@ -135,7 +152,7 @@ export async function writeIfMet(
   hold: MemoryReservation,
   from?: KvClient,
 ): Promise<ConditionalOutcome> {
-  const { user, key, value, ttlMs, contentType, timeoutMs = LIMITS.defaultDeadlineMs, trace } = write;
+  const { user, key, value, ttlMs, contentType, timeoutMs = LIMITS.defaultDeadlineMs } = write;
   const deadline = clock.now() + timeoutMs;
   const requestBytes = hold.sizeBytes;
   const typed = contentType === undefined ? {} : { contentType };
@@ -143,7 +160,7 @@ export async function writeIfMet(
   // Only an absent key meets `If-None-Match: *`, and the compare-and-set checks that without a read.
   let found = write.ifNoneMatch === "*" && write.ifMatch === undefined
     ? ABSENT
-    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs, trace }, hold, from);
+    : await kv.ask(user, { kind: "linearizable-get", key, timeoutMs }, hold, from);
   for (let isSettled = false; found.ok; isSettled = true) {
     const { values, context } = found;
     const tag = entityTagOf(values);
@@ -158,7 +175,6 @@ export async function writeIfMet(
         key,
         change: isMet ? { ...change, context } : SETTLE,
         timeoutMs: leftMs,
-        trace,
       },
       hold,
       from,

@@ -10,7 +10,6 @@ import {
   OPTIONS,
   parseKey,
   parseRequestOptions,
-  readTraceHeader,
   TRACE_HEADER,
   TTL,
 } from "./key_routes.ts";
@@ -60,7 +59,7 @@ export function incrementRoute(kv: Pick<Kv, "ask">): Route {
       refuseIfStale(request, key);
       const lifetime = ttl === undefined ? {} : { ttlMs: ttl * 1000 };
       const change = { kind: "increment", amount, isWhole: false, ...lifetime } as const;
-      const options = { ...parseRequestOptions(query), ...readTraceHeader(request.headers) };
+      const options = parseRequestOptions(query);
       const outcome = await kv.ask(user, { kind: "change", key, change, ...options }, request.hold, request);
       if (!outcome.ok) return failedChange(outcome);
       // Insert the sum as text, because converting it to a JavaScript number could round it.

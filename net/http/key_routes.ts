@@ -7,21 +7,22 @@ import { concatBytes, encodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { parseTraceparent } from "../../actors/runtime/tracing.ts";
 import { checkAccess } from "../../actors/kv/call_checks.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import { type KvWriteOptions, sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import { selectRange } from "./byte_range.ts";
-import { fromBody, toBody, valueJson, wantsReadable } from "./collection_bodies.ts";
+import { fromBody, isCollection, toBody, valueJson, wantsReadable } from "./collection_bodies.ts";
 import {
   conditionFailed,
   entityTagOf,
+  forEitherForm,
   meetsIfMatch,
   meetsIfNoneMatch,
   parsePreconditions,
+  storedFormTagOf,
   writeIfMet,
 } from "./conditions.ts";
-import { type HttpAnswer, type HttpRequest, refuseIfStale } from "./http_message.ts";
+import { type HttpAnswer, refuseIfStale } from "./http_message.ts";
 import { accepts, failed, formattedJson, refusal } from "./http_message.ts";
 import { flag, percentDecode, type ValuesOf, whole } from "./parameters.ts";
 import { type BodyDescription, type Route, route, type RouteCall } from "./route.ts";
@@ -95,18 +96,18 @@ const BYTES = { type: "string", format: "binary" };
  */
 const ANY_VALUE = { [BINARY]: BYTES, "*/*": BYTES };
 
-/** The latest time that a JavaScript `Date` can have. */
-const LATEST_MS = 8.64e15;
-
 export const TRACE_HEADER = {
-  traceparent: "W3C Trace Context. If it is sampled, the request becomes part of this trace.",
+  traceparent:
+    "W3C Trace Context. If it is sampled, the request becomes part of this trace. If not, it is not traced.",
 };
 
 const READ_HEADERS = {
   ...TRACE_HEADER,
-  "if-none-match": "An ETag from an earlier response. If it still matches, the status is 304.",
+  "if-none-match": "The `etag` header of an earlier response. If it still matches, the status is 304.",
   "if-match": "An ETag from an earlier response. If it no longer matches, the status is 412.",
-  "range": "One byte range of a single value, such as `bytes=100-`. The status is then 206.",
+  "range":
+    "One byte range of a single value, such as `bytes=100-`. The status is then 206. The header is ignored if it " +
+    "has several ranges or another unit, if the value is empty, or if the response has no `etag` header.",
   "if-range": "An ETag. If it no longer matches, the response contains the whole value instead of the range.",
 };
 
@@ -166,21 +167,19 @@ export function parseRequestOptions(
   };
 }
 
-/** The trace context from the `traceparent` header. Undefined if the header is invalid or lacks the "sampled" flag. */
-export function readTraceHeader(
-  { traceparent }: HttpRequest["headers"],
-): Pick<KvWriteOptions, "trace"> | undefined {
-  const trace = traceparent && parseTraceparent(traceparent);
-  return trace && trace.at(-1)! & 1 ? { trace } : undefined;
-}
-
 /** The parts of {@link Kv} that the routes use. */
 type KeyStore = Pick<Kv, "ask">;
 
-/** The routes that read, write and delete a key. `random` generates the separators in `multipart` answers. */
+/**
+ * The routes that read, write and delete a key. `random` generates the separators in `multipart` answers.
+ *
+ * @param hasOldMember whether a member still runs 0.1.0. That release would fail an `If-Match` with the separate tag of
+ *   a collection's stored bytes, so no response carries such a tag meanwhile.
+ */
 export function keyRoutes(
   kv: KeyStore,
   { clock, random }: Pick<Environment, "clock" | "random">,
+  hasOldMember: () => boolean = () => false,
 ): readonly Route[] {
   return [
     route("GET /v1/keys/{key}", {
@@ -201,7 +200,9 @@ export function keyRoutes(
           content: { ...ANY_VALUE, ...describeJson("Values") },
           headers: {
             ...READ_ANSWER,
-            etag: "Changes with every write, and only then. A JSON response has it in its body.",
+            etag:
+              "Changes with every write. The stored bytes of a collection have a tag of their own, and `If-Match` " +
+              "accepts the tag of either form. A JSON response has the tag in its body.",
             "last-modified": "When it was written.",
           },
         },
@@ -238,7 +239,6 @@ export function keyRoutes(
             key: storedKeyOf(parseKey(item)),
             isForUpdate: update,
             ...parseRequestOptions(query),
-            ...readTraceHeader(request.headers),
           },
           request.hold,
           request,
@@ -248,7 +248,10 @@ export function keyRoutes(
           const advice = found.code === "quorum-unmet" && !hasChosenQuorum ? UPDATE_ADVICE : "";
           return failed({ ...found, message: found.message + advice });
         }
-        return markIfSloppy(found, await shown(found, { request, scheduler }, () => toHex(random.bytes(12))));
+        return markIfSloppy(
+          found,
+          await shown(found, { request, scheduler }, { clock, random }, hasOldMember),
+        );
       },
     }),
     route("PUT /v1/keys/{key}", {
@@ -303,11 +306,10 @@ async function write(
   const key = storedKeyOf(parseKey(item));
   refuseIfStale(request, key);
   const given = headers[CONTEXT];
-  const conditions = parsePreconditions(headers);
-  const trace = readTraceHeader(headers);
+  const conditions = forEitherForm(parsePreconditions(headers));
   if (conditions.ifMatch === undefined && conditions.ifNoneMatch === undefined) {
     const seen = given === undefined ? null : parseContext(given);
-    const outcome = await writePlain(kv, { request, user }, { key, value, ...options, ...trace }, seen);
+    const outcome = await writePlain(kv, { request, user }, { key, value, ...options }, seen);
     if (!outcome.ok) return failed(outcome);
     return markIfSloppy(outcome, { status: 204, headers: { [CONTEXT]: outcome.context } });
   }
@@ -320,7 +322,7 @@ async function write(
   }
   // Check write permission first. Otherwise a read-only user would get either 412 or 403, depending on the value.
   const outcome = checkAccess(user, "write", key) ??
-    await writeIfMet(kv, clock, { ...options, ...conditions, ...trace, user, key, value }, hold, request);
+    await writeIfMet(kv, clock, { ...options, ...conditions, user, key, value }, hold, request);
   if (!outcome.ok) return failedChange(outcome);
   if (!outcome.isWritten) return conditionFailed(outcome.values);
   const { tag } = outcome;
@@ -381,7 +383,8 @@ export function valuesJson(
 async function shown(
   found: GetSuccess,
   call: Pick<RouteCall<Record<never, never>>, "request" | "scheduler">,
-  newBoundary: () => string,
+  { clock, random }: Pick<Environment, "clock" | "random">,
+  hasOldMember: () => boolean,
 ): Promise<HttpAnswer> {
   const request = call.request.headers;
   const paid = (format: () => Uint8Array) => formatWithinBudget(call, sizeOfOutcome(found), format);
@@ -391,35 +394,36 @@ async function shown(
   if (first === undefined) {
     return failed({ code: "not-found", message: "the key does not exist", definite: true }, headers);
   }
-  const { accept, range, "if-range": rangeTag } = request;
+  const { accept } = request;
   const conditions = parsePreconditions(request);
   const tag = entityTagOf(values)!;
-  if (!meetsIfMatch(conditions, tag)) return conditionFailed(values);
+  if (!meetsIfMatch(forEitherForm(conditions), tag)) return conditionFailed(values);
   const isSingle = values.length === 1;
   const wantsParts = accept?.includes("multipart/") ?? false;
   if (isSingle && (wantsParts || !wantsJson(accept, first.contentType ?? BINARY))) {
-    const dated = { ...headers, etag: tag, "last-modified": formatDate(first) };
-    if (!meetsIfNoneMatch(conditions, tag)) return { status: 304, headers: dated };
-    const value = wantsReadable(first, accept) ? await paid(() => toBody(first, accept).value) : first.value;
+    const isReadable = wantsReadable(first, accept);
+    const isStoredForm = !isReadable && isCollection(first);
+    const etag = isStoredForm && !hasOldMember() ? storedFormTagOf(tag) : tag;
+    const dated = { ...headers, etag, "last-modified": formatDate(first, clock.wall()) };
+    if (!meetsIfNoneMatch(conditions, etag)) return { status: 304, headers: dated };
+    const value = isReadable ? await paid(() => toBody(first, accept).value) : first.value;
     const contentType = value === first.value ? first.contentType ?? BINARY : `${first.contentType}+json`;
-    const typed = { ...dated, "content-type": contentType, "accept-ranges": "bytes" };
-    const isPart = range !== undefined && (rangeTag ?? tag) === tag;
-    return isPart ? selectRange(value, range, typed) : { status: 200, headers: typed, body: value };
+    return selectRange(call.request, value, {
+      ...dated,
+      "content-type": contentType,
+      "accept-ranges": "bytes",
+    });
   }
-  if (isSingle && range !== undefined) {
-    throw refusal(
-      "bad-request",
-      "the Range header cannot be used with a JSON response: send Accept: */* to get the value's bytes",
-    );
-  }
+  // A JSON response has no tag of its own, because its context can change without a write. So only `*` matches it.
+  if (isSingle && conditions.ifNoneMatch === "*") return { status: 304, headers };
   if (!wantsParts) {
     return formattedJson(await paid(() => valuesJson(found, "", "\n")), isSingle ? 200 : 300, headers);
   }
-  const boundary = newBoundary();
+  const boundary = toHex(random.bytes(12));
   return {
     status: 300,
     headers: { ...headers, "content-type": `multipart/mixed; boundary=${boundary}` },
-    body: await paid(() => multipart(values.map((value) => toBody(value, accept)), boundary)),
+    body: await paid(() => multipart(values.map((value) => toBody(value, accept)), boundary, clock.wall())),
   };
 }
 
@@ -430,20 +434,21 @@ function wantsJson(accept: string | undefined, contentType: string): boolean {
   return type === JSON_TYPE || !accepts(accept, type);
 }
 
-function multipart(values: readonly SiblingValue[], boundary: string): Uint8Array {
+function multipart(values: readonly SiblingValue[], boundary: string, nowMs: number): Uint8Array {
   const parts = values.flatMap((sibling) => {
     const { value, contentType = BINARY } = sibling;
     const head = [
       `--${boundary}`,
       `Content-Type: ${contentType}`,
       `Content-Length: ${value.length}`,
-      `Last-Modified: ${formatDate(sibling)}`,
+      `Last-Modified: ${formatDate(sibling, nowMs)}`,
     ];
     return [encodeUtf8(`${head.join("\r\n")}\r\n\r\n`), value, encodeUtf8("\r\n")];
   });
   return concatBytes(...parts, encodeUtf8(`--${boundary}--\r\n`));
 }
 
-function formatDate({ writtenMs }: SiblingValue): string {
-  return new Date(Math.min(writtenMs, LATEST_MS)).toUTCString();
+/** The writer's clock may be ahead, but `Last-Modified` must not be in the future (RFC 9110, section 8.8.2.1). */
+function formatDate({ writtenMs }: SiblingValue, nowMs: number): string {
+  return new Date(Math.min(writtenMs, nowMs)).toUTCString();
 }

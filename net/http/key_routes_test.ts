@@ -4,6 +4,7 @@ import { encodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { keyRoutes } from "./key_routes.ts";
+import { pageRoutes } from "./page_files.ts";
 import { FakeStore, percentEncode, sender } from "./testing/api.ts";
 
 function begin() {
@@ -169,22 +170,6 @@ Deno.test("FAULTS 22: a compressed body is refused before it is read", async () 
   assertEquals((await send("GET", "/v1/keys/a")).status, 404);
 });
 
-Deno.test("a request joins the trace in its traceparent header, if that is valid and sampled", async () => {
-  const { send, store } = begin();
-  const traces: unknown[] = [];
-  const ask = store.ask.bind(store);
-  store.ask = (user, request) => (traces.push(request.trace?.toHex()), ask(user, request));
-  for (const flags of ["01", "00", "no"]) {
-    const headers = { traceparent: `00-${"1".repeat(32)}-${"2".repeat(16)}-${flags}` };
-    await send("GET", "/v1/keys/a", { headers });
-    await send("PUT", "/v1/keys/a", { headers: { ...headers, "if-none-match": '"x"' } });
-    assertEquals(
-      traces.splice(0),
-      Array(3).fill(flags === "01" ? `${"1".repeat(32)}${"2".repeat(16)}01` : undefined),
-    );
-  }
-});
-
 Deno.test("a 404 for a key that never existed has a context, so a write in between is kept as a sibling", async () => {
   const { send } = begin();
   const context = (await send("GET", "/v1/keys/a")).headers[CONTEXT];
@@ -253,8 +238,16 @@ Deno.test("a read honours Range, If-Range and If-Match, and ignores If-Modified-
       [{ range: "bytes=-1", "if-range": etag }, 206, "r", "bytes 5-5/6"],
       [{ range: "bytes=-1", "if-range": '"older"' }, 200, "foobar"],
       [{ range: "bytes=6-" }, 416, null, "bytes */6"],
-      [{ range: "bytes=0-1,3-4" }, 400, null],
-      [{ range: "bytes=0-1", accept: "application/json" }, 400, null],
+      [{ range: "bytes=-0" }, 416, null, "bytes */6"],
+      [{ range: "bytes=3-18446744073709551615" }, 206, "bar", "bytes 3-5/6"],
+      [{ range: "BYTES=, 1-2 ," }, 206, "oo", "bytes 1-2/6"],
+      [{ range: "bytes=-1", "if-range": `W/${etag}` }, 200, "foobar"],
+      [{ range: "bytes=-1", "if-range": LONG_AGO }, 200, "foobar"],
+      [{ range: "items=0-1" }, 200, "foobar"],
+      [{ range: "bytes=0-1,3-4" }, 200, "foobar"],
+      [{ range: "bytes=one" }, 400, null],
+      [{ range: "bytes=0-1", accept: "application/json" }, 200, null],
+      [{ "if-none-match": "*", accept: "application/json" }, 304, ""],
       [{ "if-match": '"older"' }, 412, null],
       [{ "if-match": etag, "if-unmodified-since": LONG_AGO }, 200, "foobar"],
       [{ "if-none-match": etag, "if-modified-since": LONG_AGO }, 304, ""],
@@ -267,6 +260,23 @@ Deno.test("a read honours Range, If-Range and If-Match, and ignores If-Modified-
     const seen = [answer.status, body === null ? null : answer.text, answer.headers["content-range"]];
     assertEquals(seen, [status, body, part], JSON.stringify(headers));
   }
+});
+
+Deno.test("Range is ignored for HEAD, for an empty value, and by a route that has no ranges", async () => {
+  const store = new FakeStore();
+  const send = sender([...keyRoutes(store, fake().environment), ...pageRoutes()]);
+  await send("PUT", "/v1/keys/a", { body: "foobar" });
+  await send("PUT", "/v1/keys/empty");
+  for (const [method, path] of [["HEAD", "/v1/keys/a"], ["GET", "/v1/keys/empty"], ["GET", "/"]] as const) {
+    const { status, headers } = await send(method, path, { headers: { range: "bytes=-1" } });
+    assertEquals([status, headers["content-range"]], [200, undefined], path);
+  }
+});
+
+Deno.test("Last-Modified is never in the future, even if the writer's clock is ahead", async () => {
+  const { send } = begin();
+  for (const body of ["written at 1 s", "written at 2 s"]) await send("PUT", "/v1/keys/a", { body });
+  assertEquals((await send("GET", "/v1/keys/a")).headers["last-modified"], "Thu, 01 Jan 1970 00:00:01 GMT");
 });
 
 Deno.test("an empty context is refused, because a delete with it would delete nothing", async () => {

@@ -65,6 +65,10 @@ function isHonoured(name: string, headers: HttpRequest["headers"], route: Route)
     // Dates cannot distinguish two writes in the same second, so a read ignores this header and responds in full.
     case "if-modified-since":
       return isRead;
+    // A read may always respond in full, and its status tells the client so (RFC 9110, sections 13.1.5 and 14.2).
+    case "range":
+    case "if-range":
+      return isRead;
     // If a request has both a date and an entity tag, only the tag counts (RFC 9110, section 13.2.2).
     case "if-unmodified-since":
       return headers["if-match"] !== undefined;

@@ -50,7 +50,7 @@ export class FakeStore implements Pick<Kv, "ask"> {
         return this.putAsync(user, key, value, options);
       }
       case "change":
-        return this.change(user, request.key, request.change, request.trace);
+        return this.change(user, request.key, request.change);
       default:
         throw new Error(`the fake store cannot make the call ${request.kind}`);
     }
@@ -91,7 +91,6 @@ export class FakeStore implements Pick<Kv, "ask"> {
     user: User | null,
     key: Uint8Array,
     change: AtomicChange,
-    trace?: Uint8Array,
   ): Promise<AtomicOutcome> {
     if (change.kind !== "compareAndSet") {
       throw new Error(`the fake store cannot make the change ${change.kind}`);
@@ -100,9 +99,7 @@ export class FakeStore implements Pick<Kv, "ask"> {
     const { writes = 0, values = [] } = this.#keys.get(toHex(key)) ?? {};
     const isWritten = change.context.length === 0 ? values.length === 0 : change.context[0] === writes;
     const outcome =
-      await (isWritten
-        ? this.putAsync(user, key, change.value, { kind: "set", ...(trace && { trace }) })
-        : this.getAsync(user, key));
+      await (isWritten ? this.putAsync(user, key, change.value, { kind: "set" }) : this.getAsync(user, key));
     return outcome.ok ? { values: [], ...outcome, isWritten, answer: null, nowMs: 0 } : outcome;
   }
 

@@ -11,7 +11,9 @@ export type SendToNode = (node: number, method: string, target: string, more?: A
 
 /** Runs a task with a simulated cluster of three nodes. `send` numbers the processes in the order of their starts. */
 export async function simulatedHttp<T>(
-  options: ClusterOptions & { readonly internals?: NodeInternals },
+  options: Omit<ClusterOptions, "internals"> & {
+    readonly internals?: NodeInternals | ((index: number) => NodeInternals);
+  },
   task: (send: SendToNode, cluster: Cluster) => Promise<T>,
 ): Promise<T> {
   const ports: { answer?: Answerer; waiting: number }[] = [];
@@ -22,7 +24,11 @@ export async function simulatedHttp<T>(
     return Promise.resolve(port as unknown as HttpPort);
   };
   const node = { ...options.node, http: { port: 8080 } };
-  const internals = { ...options.internals, openHttpPort };
+  const given = options.internals;
+  const internals = (index: number) => ({
+    ...typeof given === "function" ? given(index) : given,
+    openHttpPort,
+  });
   await using cluster = await Cluster.inProcess({ ...options, node, internals });
   const send: SendToNode = async (node, method, target, more = {}) => {
     const port = ports[node]!;

@@ -5,6 +5,7 @@
 
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
+import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
 
 /** A span in the format of OTLP, the protocol of OpenTelemetry. */
@@ -197,5 +198,37 @@ Deno.test("traces: nodes add their spans to a caller's trace, and store them eve
     const spans = await client.admin("trace", { id });
     assertEquals(spans.find(({ name }) => name === "write")?.parentId, parent);
     assertEquals((await client.admin("trace", { id: "56".repeat(16) })).length, 0, "it was not sampled");
+  });
+});
+
+Deno.test("traces: an HTTP request joins a sampled traceparent, begins no trace under an unsampled one, and ignores an invalid one", () => {
+  const node = { partitions: 4, tracing: { endpoint: "http://jaeger.invalid:4318/v1/traces" } };
+  return simulatedHttp({ nodes: 1, seed: 1, node }, async (send, cluster) => {
+    const id = "12".repeat(16);
+    const traces = new Set<string>();
+    cluster.simulation!.network.webServers.set("http://jaeger.invalid:4318", (_, { body }) => {
+      const spans: Exported[] = JSON.parse(body).resourceSpans[0].scopeSpans[0].spans;
+      for (const { traceId } of spans) traces.add(traceId === id ? "the caller's" : "its own");
+      return 200;
+    });
+    for (
+      const [method, target, headers, body] of [
+        ["PUT", "/v1/keys/k", {}, "1"],
+        ["PUT", "/v1/keys/k", { "if-match": "*" }, "1"],
+        ["GET", "/v1/keys/k", {}, ""],
+        ["POST", "/v1/increment/k", {}, ""],
+        ["POST", "/v1/batch", {}, '[{"op":"get","key":"k"},{"op":"delete","key":"l"}]'],
+        ["GET", "/v1/list?prefix={t}", {}, ""],
+        ["GET", "/v1/keys", {}, ""],
+      ] as const
+    ) {
+      for (const [flags, expected] of [["01", ["the caller's"]], ["00", []], ["no", ["its own"]]] as const) {
+        const traceparent = `00-${id}-${"34".repeat(8)}-${flags}`;
+        const { status } = await send(0, method, target, { body, headers: { ...headers, traceparent } });
+        await cluster.sleep(2_000);
+        assertEquals([status < 300, [...traces]], [true, [...expected]], `${method} ${target} ${flags}`);
+        traces.clear();
+      }
+    }
   });
 });
