@@ -67,7 +67,7 @@ export class TraceExport {
     this.#timers = null;
   }
 
-  /** Take no more spans, and send the waiting ones unless the collector has asked for a pause. Called when the node stops. */
+  /** Sends the last spans when the node stops, unless the collector has asked for a pause. */
   async close(): Promise<void> {
     this.options.tracer.onSpan = null;
     this.stop();

@@ -7,8 +7,8 @@
  * checks a member's new address, because that check must connect within the handshake's own timeout.
  *
  * The idea: a look-up has its own timeout, and callers wait in full only for the first look-up of a name. If a later
- * look-up is slow or fails, they use the cached addresses (RFC 8767). Only the answer that a name does not exist removes
- * its addresses. Concurrent callers share one look-up, because each look-up occupies a thread.
+ * look-up is slow or fails, they use the cached addresses (RFC 8767). Only the answer that a name does not exist
+ * removes its addresses. Concurrent callers share one look-up, because each look-up occupies a thread.
  */
 
 import { lookup } from "node:dns/promises";
