@@ -99,7 +99,11 @@ function members(before: Overview, now: Overview): UndatedNews[] {
 function problems(before: Overview, now: Overview): UndatedNews[] {
   const [earlier, current] = [before.problems.filter(isNews), now.problems.filter(isNews)];
   const begun = onlyIn(current, earlier).map((problem) => messageOf(problem, now));
-  const solved = onlyIn(earlier, current).map((problem) => `solved: ${messageOf(problem, before)}`);
+  // A problem also disappears if the members that had it no longer report. Nobody knows then whether it is solved.
+  const silent = new Set(now.members.filter(({ summary }) => summary === null).map(({ address }) => address));
+  const solved = onlyIn(earlier, current).filter(({ by }) => !by.every((address) => silent.has(address))).map(
+    (problem) => `solved: ${messageOf(problem, before)}`,
+  );
   const tell = (isGood: boolean) => (text: string): UndatedNews => ({ kind: "problem", isGood, text });
   return [...begun.map(tell(false)), ...solved.map(tell(true))];
 }

@@ -1,4 +1,10 @@
-/** Describes the state of the whole cluster, from the reports of its members. */
+/**
+ * Describes the state of the whole cluster, from the reports of its members.
+ *
+ * A report is current until its member fails to send the next one, or is suspect. The report is then overdue: its
+ * problems and sizes are still shown, with their age, but it no longer counts in any rate or chart. The report is
+ * dropped once it is stale, or its member is down.
+ */
 
 import { worstFirst } from "../admin_rules/health_report.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
@@ -26,9 +32,17 @@ const MAX_SAMPLED = 8;
 
 export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
 
+interface ReceivedReport {
+  readonly atMs: number;
+  readonly summary: NodeSummary;
+  readonly rates: Rates | null;
+  /** Whether the member has failed to answer a later request for its report. */
+  isOverdue: boolean;
+}
+
 export class Reports {
   readonly #askedAt = new Map<NodeId, number>();
-  readonly #last = new Map<NodeId, { atMs: number; summary: NodeSummary; rates: Rates | null }>();
+  readonly #last = new Map<NodeId, ReceivedReport>();
 
   /** Chooses the members to ask for a report now: those that were asked least recently. */
   choose(members: readonly MemberState[], nowMs: number): readonly NodeId[] {
@@ -44,7 +58,13 @@ export class Reports {
     const before = this.#last.get(node);
     const isNew = before !== undefined && before.summary.uptimeMs !== summary.uptimeMs;
     const rates = isNew ? ratesBetween(before.summary, summary) : before?.rates ?? null;
-    this.#last.set(node, { atMs, summary, rates });
+    this.#last.set(node, { atMs, summary, rates, isOverdue: false });
+  }
+
+  /** Records that a member has not answered the request for its report that was sent at `askedAtMs`. */
+  miss(node: NodeId, askedAtMs: number): void {
+    const report = this.#last.get(node);
+    if (report !== undefined && report.atMs <= askedAtMs) report.isOverdue = true;
   }
 
   /** Builds the overview of the cluster from the members' reports. `nowMs` is monotonic time, `wallMs` wall time. */
@@ -58,6 +78,9 @@ export class Reports {
       const report = member.liveness === "down" ? undefined : this.#last.get(member.id);
       if (report === undefined) return { ...member, summary: null, rates: null };
       const { problems: _, ...summary } = report.summary;
+      if (report.isOverdue || member.liveness === "suspect") {
+        return { ...member, summary, rates: null, overdueMs: Math.round(nowMs - report.atMs) };
+      }
       return { ...member, summary, rates: report.rates };
     });
     const problems = this.#problemsOf(members);
@@ -110,15 +133,20 @@ function ratesBetween(before: NodeSummary, now: NodeSummary): Rates {
 }
 
 function takeSample(members: readonly MemberOverview[], atMs: number): Sample {
+  const current = members.filter(({ summary, overdueMs }) => summary !== null && overdueMs === undefined);
+  const counted = current.filter(({ rates }) => rates !== null).length;
+  const total = {
+    ...addUp(current, atMs),
+    ...counted < members.length && { partial: { counted, members: members.length } },
+  };
   // A member and its replacement have the same ordinal, so that one line of a chart shows both.
-  const byOrdinal = Map.groupBy(members, ({ ordinal = 0 }) => ordinal);
-  if (byOrdinal.size > MAX_SAMPLED) return addUp(members, atMs);
-  const reporting = [...byOrdinal].filter(([, some]) => some.some(({ summary }) => summary !== null));
-  const each = reporting.map(([ordinal, some]) => {
+  const ordinalOf = ({ ordinal = 0 }: MemberOverview) => ordinal;
+  if (new Set(members.map(ordinalOf)).size > MAX_SAMPLED) return total;
+  const each = [...Map.groupBy(current, ordinalOf)].map(([ordinal, some]) => {
     const { reads, writes, failures, p99Ms, hints, repairs } = addUp(some, atMs);
     return [ordinal, [rounded(reads + writes + failures), p99Ms, hints, repairs]] as const;
   });
-  return { ...addUp(members, atMs), members: Object.fromEntries(each) };
+  return { ...total, members: Object.fromEntries(each) };
 }
 
 /** Rounds a number to keep the samples small: every dashboard downloads all samples when it opens. */

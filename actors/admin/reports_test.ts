@@ -89,6 +89,33 @@ Deno.test("overview: a member that is down or silent shows no statistics, and th
   assertEquals(overviews.next(known(member("a"), member("b")), 60_000, 0).sample.hints, 0);
 });
 
+Deno.test("overview: a report is overdue once its member misses a later request or is suspect, and then counts in no rate", () => {
+  const overviews = new Overviews();
+  const report = (atMs: number) =>
+    overviews.add("a", summary({ uptimeMs: atMs, reads: atMs, p99Ms: 4 }), atMs);
+  const seen = (liveness: MemberState["liveness"] = "alive") => {
+    const { members, sample } = overviews.next(known(member("a", liveness)), 9_000, 0);
+    return [members[0]!.overdueMs, sample.reads, sample.p99Ms, sample.partial?.counted];
+  };
+  report(1_000);
+  report(4_000);
+  overviews.miss("a", 3_000);
+  assertEquals(seen(), [undefined, 1_000, 4, undefined]);
+  assertEquals(seen("suspect"), [5_000, 0, null, 0]);
+  overviews.miss("a", 6_000);
+  assertEquals(seen(), [5_000, 0, null, 0]);
+  report(9_000);
+  assertEquals(seen(), [undefined, 1_000, 4, undefined]);
+});
+
+Deno.test("overview: a problem does not count as solved because its member has stopped reporting", () => {
+  const overviews = new Overviews();
+  overviews.add("b", summary({ problems: [problem("disk-full", null, "the store takes no writes")] }), 0);
+  overviews.next(known(member("a"), member("b")), 0, 0);
+  const { news } = overviews.next(known(member("a"), member("b", "down")), 0, 0);
+  assertEquals(news.map(({ text }) => text), ["b:3001 is down"]);
+});
+
 Deno.test("overview: a sample has the figures of each member that reports, unless the cluster is large", () => {
   const overviews = new Overviews();
   const members = [..."abcdefghi"].map((id, ordinal) => ({ ...member(id), ordinal }));

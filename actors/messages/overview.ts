@@ -130,7 +130,10 @@ export type Rates = {
 export type MemberOverview = MemberState & {
   /** The member's last report; null if there is none, if it is too old, or if the member is down. */
   readonly summary: Omit<NodeSummary, "problems"> | null;
+  /** Null before the member's second report, and while its next report is overdue. */
   readonly rates: Rates | null;
+  /** The age of `summary`. Present only if the next report is overdue, because the member has stopped answering. */
+  readonly overdueMs?: number;
 };
 
 /** Partitions that move to the member `to`. `from` is the member that gives them up, if there is one. */
@@ -147,6 +150,8 @@ export type Sample = {
   /** The number of hints: writes that are kept for members that are down. */
   readonly hints: number;
   readonly repairs: number;
+  /** How many members the rates cover. Absent if they cover all members. */
+  readonly partial?: { readonly counted: number; readonly members: number };
   /** The metrics of each member that has reported, by its ordinal. Absent if there are more than 8 members. */
   readonly members?: Readonly<
     Record<number, readonly [requests: number, p99Ms: number | null, hints: number, repairs: number]>
