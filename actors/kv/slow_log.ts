@@ -4,6 +4,9 @@
  * One expensive request delays hundreds of others, which often take longer than the culprit itself. A single list of
  * the longest durations would show only those victims. Each cause therefore has its own list, so that a request that
  * merely waited never displaces one that did expensive work.
+ *
+ * A Redis command is observed up to three times: as a traced call, as a synchronous step, and as a whole. These
+ * observations form one entry.
  */
 
 import type { Environment } from "../../storage/env/environment.ts";
@@ -29,6 +32,8 @@ const LOGGED_MS = 100;
 const LARGE_BYTES = 256 * 1024;
 /** How many requests are remembered for each cause, and for how long. */
 const MAX_ENTRIES = 10, MEMORY_MS = 600_000;
+/** How many traced calls wait for the end of their Redis command. A further call displaces the oldest. */
+const MAX_TRACES = 32;
 /** An entry truncates a longer key, and omits further command names. */
 const MAX_KEY_BYTES = 128, MAX_COMMANDS = 8;
 
@@ -58,6 +63,10 @@ export interface SlowEntry {
 export class SlowLog {
   /** One list for each cause, sorted with the slowest request first. */
   readonly #lists: Record<SlowCause, SlowEntry[]> = { blocking: [], large: [], waiting: [] };
+  /** The latest traced calls of Redis commands, oldest first. */
+  readonly #traces: Pick<SlowEntry, "endedAt" | "names" | "trace">[] = [];
+  /** For a blocking step, the duration and the trace of the slow command that it was a part of. */
+  readonly #commands = new WeakMap<SlowEntry, Pick<SlowEntry, "durationMs" | "trace">>();
   #count = 0;
 
   /**
@@ -76,8 +85,8 @@ export class SlowLog {
     const isOutranked = list.length === MAX_ENTRIES &&
       list.every((entry) => entry.durationMs >= durationMs && isRecent(entry, endedAt));
     if (isOutranked && !isLogged) return;
-    const { command, key, user, trace } = describe();
-    const names = { command, ...key && { key: printable(key) }, ...user && { user } };
+    const { trace, ...request } = describe();
+    const names = namesOf(request);
     // Omit the exact duration, so that repeated lines are identical and the log can collapse them into a count.
     if (isLogged) this.environment.log.info(`a ${cause} request took ${LOGGED_MS} ms or more`, names);
     this.#lists[cause] = [...list, { number: ++this.#count, cause, durationMs, endedAt, names, trace }]
@@ -98,6 +107,32 @@ export class SlowLog {
     this.add(cause, durationMs, () => ({ command: commandOf(request), key: keyOf(request), user, trace }));
   }
 
+  /** Remembers a traced call of `Kv` that belongs to a Redis command, in case the command turns out to be slow. */
+  addTrace(request: KvRequest, user: string | undefined, trace: Uint8Array): void {
+    const names = namesOf({ command: request.kind, key: keyOf(request), user });
+    this.#traces.push({ endedAt: this.environment.clock.now(), names, trace });
+    if (this.#traces.length > MAX_TRACES) this.#traces.shift();
+  }
+
+  /** Records a slow Redis command that has just completed, together with its traced call and its blocking step. */
+  addCommand(cause: SlowCause, durationMs: number, describe: () => RequestNames): void {
+    const startedAt = this.environment.clock.now() - durationMs;
+    const isDuring = ({ endedAt }: Pick<SlowEntry, "endedAt">) => endedAt >= startedAt;
+    const hasParts = this.#lists.blocking.some(isDuring) || this.#traces.some(isDuring);
+    if (!hasParts) return this.add(cause, durationMs, describe);
+    const request = describe();
+    const { command, key, user } = namesOf(request);
+    const isPart = (part: Pick<SlowEntry, "endedAt" | "names">) =>
+      isDuring(part) && part.names.key === key && part.names.user === user;
+    const index = this.#traces.findIndex(isPart);
+    const trace = index < 0 ? undefined : this.#traces.splice(index, 1)[0]!.trace;
+    const step = this.#lists.blocking.find((entry) =>
+      isPart(entry) && !this.#commands.has(entry) && entry.names.command.split(", ").includes(command)
+    );
+    if (step === undefined) this.add(cause, durationMs, () => ({ ...request, trace }));
+    else this.#commands.set(step, { durationMs, trace });
+  }
+
   /** Runs a synchronous step, and records it if it is slow, even if it throws. */
   timeStep<T>(step: () => T, describe: () => RequestNames): T {
     const { clock } = this.environment;
@@ -113,7 +148,8 @@ export class SlowLog {
   /** Returns the recent entries: first the blocking requests, then the large ones, then the rest. */
   entries(): SlowEntry[] {
     const now = this.environment.clock.now();
-    return Object.values(this.#lists).flat().filter((entry) => isRecent(entry, now));
+    return Object.values(this.#lists).flat().filter((entry) => isRecent(entry, now))
+      .map((entry) => ({ ...entry, ...this.#commands.get(entry) }));
   }
 
   /** Returns the entries for `denamo top`. Omits fast requests that were recorded only because they were traced. */
@@ -151,6 +187,10 @@ export function commandOf(request: KvRequest): string {
   const { change } = request;
   if (change.kind === "overwrite") return change.value === null ? "linearizable-delete" : "linearizable-set";
   return change.kind === "commands" ? commandNames(change.calls) : change.kind;
+}
+
+function namesOf({ command, key, user }: RequestNames): SlowEntry["names"] {
+  return { command, ...key && { key: printable(key) }, ...user && { user } };
 }
 
 function keyOf(request: KvRequest): Uint8Array {
