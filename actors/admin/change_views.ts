@@ -3,7 +3,7 @@
 import { ifExpected } from "../../storage/util/expected.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { incomingOf } from "../dynamo/ring/moves.ts";
-import { forecast, nextStep, type ProposerView } from "../dynamo/ring/next_step.ts";
+import { forecast, isDone, nextStep, type ProposerView } from "../dynamo/ring/next_step.ts";
 import { hasMajority, keepsMajority } from "../dynamo/ring/paxos.ts";
 import {
   findWarnings,
@@ -66,6 +66,7 @@ export async function preview(self: Operator, request: PreviewRequest): Promise<
     // Assume that all members have the same bandwidth limit for background work as this node.
     estimateMs: estimateMoveMs(sized, senders, budget.status().maxBytesPerS),
     ...change.kind === "rebalance" && change.updates.length > 0 && { updates: change.updates },
+    ..."member" in change && isDone(ring, change, view) && { isMember: true },
     warnings: [...warnings],
   };
 }

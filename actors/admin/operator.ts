@@ -25,7 +25,7 @@ import type { OperatorActorProtocol } from "../messages/operator_protocol.ts";
 import { probe } from "./address_check.ts";
 import { restoreVotes } from "./restore_votes.ts";
 import { changeSecret, secretHolders } from "./secret_change.ts";
-import { top } from "./top.ts";
+import { NO_CALLS, top } from "./top.ts";
 import { Seeds } from "./seeds.ts";
 import type { NodeActor } from "../messages/directory.ts";
 import * as views from "./views.ts";
@@ -116,10 +116,11 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         clusterState: async () => views.clusterState(self, await currentRing(self)),
         overview: cached(clock, views.FRESH_MS, () => views.overview(self, reports)),
         top: () => top(self),
-        sampleCalls: () => options.sampleCalls(),
+        sampleCalls: ({ onlySlowest }) =>
+          onlySlowest ? { ...NO_CALLS, slowest: options.slowCalls() } : options.sampleCalls(),
         ring: () => views.ringView(self),
         partitions: () => views.partitionsView(self),
-        explain: ({ key, timeoutMs }) => views.explain(self, storedKeyOf(key), timeoutMs),
+        explain: ({ key, database, timeoutMs }) => views.explain(self, storedKeyOf(key, database), timeoutMs),
         join: ({ known, ...planned }) => joinOnCommand(self, known, null, planned),
         replace: ({ known, old, ...planned }) => joinOnCommand(self, known, old, planned),
         leave: ({ ids = [options.node], ...request }) => leave(self, ids, request),

@@ -24,6 +24,7 @@ import type { NodeContext } from "../messages/directory.ts";
 export interface OperatorOptions {
   readonly requests: () => RequestCounts;
   readonly sampleCalls: () => Promise<MemberTop>;
+  readonly slowCalls: () => MemberTop["slowest"];
   /** The file that marks lost records without another replica; null if there is none (`actors/node/lost_data.ts`). */
   readonly lossMarker?: () => string | null;
   /** The background jobs that keep failing, each with its cause. */

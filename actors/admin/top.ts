@@ -18,6 +18,9 @@ import { clusterState } from "./views.ts";
 const ROWS = 20;
 const ASK_MEMBER = { timeoutMs: TOP_TIMEOUT_MS / 2 };
 
+/** The counts of a member that has not taken a sample. */
+export const NO_CALLS = { total: addUp([]), keys: [], tags: [], users: [] } as const;
+
 export async function top(self: Operator): Promise<TopReport> {
   const { members } = await clusterState(self, self.options.current().ring);
   const answers = await Promise.all(members.map(async ({ id, address, liveness }) => {

@@ -111,3 +111,38 @@ Deno.test("slow requests: all ports and the leaders name the command, the key an
     assertEquals(logged, ["RPUSH", "EVAL", "SORT_RO", "set", "MGET", "get"]);
   });
 });
+
+Deno.test("slow requests: a Redis command is listed once, even if it was traced, or has blocked the node", async () => {
+  using delay = delays();
+  await simulatedHttp({ seed: 1, node: { partitions: 16, resp: { port: PORT } } }, async (send, cluster) => {
+    const { network } = cluster.simulation!.environment("caller");
+    const redis = await RedisClient.connect(network, { host: "node1", port: PORT });
+    const list = async (): Promise<Span[][]> => JSON.parse((await send(0, "GET", "/v1/slow-requests")).text);
+    await redis.ask("RPUSH list 1");
+    await list(); // switches tracing on
+    for (const [place, command] of [["call", "GET k"], ["step", "SORT_RO list"]] as const) {
+      delay.next = place;
+      await redis.ask(command);
+    }
+    const shown = (await list()).map((
+      [whole, ...steps],
+    ) => [whole!.attributes.cause, whole!.name, steps.length > 0]);
+    assertEquals(shown, [["blocking", "SORT_RO", true], ["waiting", "GET", true]]);
+  });
+});
+
+Deno.test("slow requests: the list of the cluster has those of all members, the slowest first, and names silent members", async () => {
+  using delay = delays();
+  await simulatedHttp({ seed: 1, node: { partitions: 16 } }, async (send, cluster) => {
+    for (const at of [0, 1, 1, 2]) {
+      delay.next = "call";
+      await send(at, "GET", "/v1/keys/k");
+    }
+    await cluster.kill(2);
+    const { silent, requests } = JSON.parse((await send(0, "GET", "/v1/slowest")).text);
+    const wholes: Span[] = requests.map(([whole]: Span[]) => whole);
+    assertEquals(silent, [cluster.addressOf(2)]);
+    assertEquals(wholes.map(({ node }) => node).sort(), [0, 1, 1].map((at) => cluster.addressOf(at)));
+    assertEquals(wholes, wholes.toSorted((a, b) => b.durationMs - a.durationMs));
+  });
+});

@@ -91,7 +91,10 @@ export function hottestRows(rows: readonly TopRow[], count: number): TopRow[] {
  * Picks at most `count` of the slowest calls, taking from each cause in turn, so that calls that were merely delayed do
  * not crowd out the call that delayed them.
  */
-export function slowestCalls(calls: readonly SlowCall[], count: number): SlowCall[] {
+export function slowestCalls<T extends Pick<SlowCall, "cause" | "durationMs">>(
+  calls: readonly T[],
+  count: number,
+): T[] {
   const sorted = calls.toSorted((a, b) => b.durationMs - a.durationMs);
   const chosen = takeInTurn([...Map.groupBy(sorted, ({ cause }) => cause).values()], count);
   return sorted.filter((call) => chosen.has(call));

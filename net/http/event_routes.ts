@@ -2,6 +2,8 @@
 
 import { RecentHistory } from "../../actors/admin/recent_events.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import type { Sample } from "../../actors/messages/overview.ts";
+import type { User } from "../../actors/admin_rules/users.ts";
 import { sleep } from "../../storage/env/sleep.ts";
 import { AskError, type Ref } from "../../actors/runtime/messages.ts";
 import {
@@ -23,6 +25,8 @@ const STATE_MS = 1_000;
 /** How many samples of the cluster's status this node keeps. They cover 3 hours (10 hours without a dashboard). */
 export const SAMPLES = 3_600;
 const ASK = { timeoutMs: 2_000 };
+/** During a membership change, an overview may wait for a silent member several times, for a second each. */
+const ASK_OVERVIEW = { timeoutMs: 5_000 };
 
 export const STREAM = {
   200: {
@@ -66,12 +70,14 @@ export function event(name: string, data: unknown): string {
   return `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
 }
 
-/** Collects overviews of the cluster even while no dashboard is open, so that a dashboard can show the last hours. */
+/**
+ * Collects overviews of the cluster even while no dashboard is open, so that a dashboard can show the last hours. A
+ * dashboard treats each overview that it receives as current, so an overview is sent only right after it was fetched.
+ */
 export class Watcher {
   readonly #history = new RecentHistory(SAMPLES);
-  readonly #dashboards = new Set<SendText>();
-  /** The last overview, as the text of an event. Empty before the first overview. */
-  #last = "";
+  /** For each open dashboard, the sample of the last overview that it was sent; null before the first one. */
+  readonly #dashboards = new Map<SendText, Sample | null>();
 
   constructor(readonly operator: Pick<Ref<OperatorProtocol>, "ask">) {}
 
@@ -82,17 +88,27 @@ export class Watcher {
 
   /** Send a new overview to the dashboards. Rejects with an `AskError` if the actor `operator` does not answer. */
   async refresh(): Promise<void> {
-    const overview = await this.operator.ask("overview", {}, ASK);
-    if (overview.sample === this.#history.samples.at(-1)) return; // there is no new overview yet
-    this.#last = event("overview", { ...overview, news: this.#history.add(overview) });
-    for (const send of this.#dashboards) send(this.#last);
+    const overview = await this.operator.ask("overview", {}, ASK_OVERVIEW);
+    const { sample } = overview;
+    // The operator caches an overview briefly, so it may return the same one again.
+    const news = sample === this.#history.samples.at(-1) ? [] : this.#history.add(overview);
+    const text = event("overview", { ...overview, news });
+    for (const [send, sent] of this.#dashboards) {
+      if (sent === sample) continue;
+      this.#dashboards.set(send, sample);
+      send(text);
+    }
   }
 
-  /** Add a dashboard, and send it the cluster's recent history. Returns the function that removes the dashboard. */
-  add(send: SendText): () => void {
+  /**
+   * Add a dashboard, and send it the cluster's recent history and its own user. Returns the function that removes the
+   * dashboard.
+   */
+  add(send: SendText, user: User | null): () => void {
     const { samples, news } = this.#history;
-    send(event("past", { samples, news }) + this.#last);
-    this.#dashboards.add(send);
+    const login = user && { name: user.name, role: user.role, prefixes: user.prefixes };
+    send(event("past", { samples, news, user: login }));
+    this.#dashboards.set(send, null);
     return () => void this.#dashboards.delete(send);
   }
 }
@@ -103,13 +119,13 @@ export function overviewRoute(watcher: Watcher, refresh: () => void): Route {
     operationId: "followCluster",
     summary: "Stream the state of the whole cluster",
     description:
-      "Sends the event `past` with the metrics and changes of the last hours, and then every three seconds " +
-      "the event `overview` with the members, their status reports, and all problems.",
+      "Sends the event `past` with the metrics and changes of the last hours and the user who has logged in, " +
+      "and then every three seconds the event `overview` with the members, their status reports, and all problems.",
     answers: STREAM,
-    answer: () =>
+    answer: ({ user }) =>
       eventStream((send) => {
         refresh();
-        return watcher.add(send);
+        return watcher.add(send, user);
       }),
   });
 }

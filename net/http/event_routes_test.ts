@@ -50,16 +50,18 @@ Deno.test("dashboard: a newly opened page first receives the recent history of t
     await watcher.refresh();
   };
   const events: ReturnType<typeof eventsIn> = [];
-  const open = () => watcher.add((text) => void events.push(...eventsIn(textOf(text))));
+  const open = () => watcher.add((text) => void events.push(...eventsIn(textOf(text))), null);
   open()();
   assertEquals(watcher.pauseMs, UNSEEN_MS);
   for (let n = 0; n < 3; n++) await next();
   assertEquals(events.map(([name]) => name), ["past"]);
   open();
-  assertEquals(events.map(([name]) => name), ["past", "past", "overview"]);
+  // The last overview may be old, so the page has to wait until one is fetched.
+  assertEquals(events.map(([name]) => name), ["past", "past"]);
   assertEquals(events[1]![1]["samples"], [{ atMs: 1 }, { atMs: 2 }, { atMs: 3 }]);
   await watcher.refresh(); // the operator returns the same overview again
-  assertEquals(events.length, 3);
+  await watcher.refresh();
+  assertEquals(events.map(([name]) => name), ["past", "past", "overview"]);
   await next();
   assertEquals(events.length, 4);
 });

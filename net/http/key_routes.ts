@@ -1,6 +1,6 @@
 /** The routes that read, write and delete one key. */
 
-import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
+import { LOCKS_DATABASE, storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import { isContentType, type SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { concatBytes, encodeUtf8, toHex } from "../../storage/util/bytes.ts";
@@ -66,6 +66,12 @@ const UPDATE = flag(
 
 const UPDATE_ADVICE =
   "; unless quorums are strict, you can still update the key: GET with update=true, then PUT with the returned context";
+
+export const DATABASE = whole(
+  0,
+  LOCKS_DATABASE,
+  `The Redis database of the key, or ${LOCKS_DATABASE} for a lock. Default 0, the only one that HTTP can write.`,
+);
 
 export const TTL = whole(1, LIMITS.ttlMs / 1000, "Time to live (TTL) in seconds. Default: no expiry.");
 
@@ -192,7 +198,7 @@ export function keyRoutes(
         "collection is sent in its readable form, with a content type such as " +
         "`application/vnd.denamo.hash+json`; `Accept: application/octet-stream` returns its stored bytes.",
       item: ITEM,
-      query: { ...READ_OPTIONS, linearizable: LINEARIZABLE, update: UPDATE },
+      query: { ...READ_OPTIONS, linearizable: LINEARIZABLE, update: UPDATE, database: DATABASE },
       headers: READ_HEADERS,
       answers: {
         200: {
@@ -224,7 +230,7 @@ export function keyRoutes(
           headers: READ_ANSWER,
         },
       },
-      async answer({ request, scheduler, user, item, query: { linearizable, update, ...query } }) {
+      async answer({ request, scheduler, user, item, query: { linearizable, update, database, ...query } }) {
         if (linearizable && update) {
           throw refusal(
             "bad-request",
@@ -236,7 +242,7 @@ export function keyRoutes(
           user,
           {
             kind: linearizable ? "linearizable-get" : "get",
-            key: storedKeyOf(parseKey(item)),
+            key: storedKeyOf(parseKey(item), database),
             isForUpdate: update,
             ...parseRequestOptions(query),
           },

@@ -71,13 +71,17 @@ export function admit(request: HttpRequest, loginRules: LoginRules): User | null
   const login = readBasic(authorization);
   const user = login && loginRules.access.logIn(login.name, login.password);
   if (user !== null) return user;
-  if (login !== null) {
-    if (loginRules.whyNotJoined?.()) throw refusal("unavailable", NO_USERS_YET);
-    const what = { audit: "refusal", remote: request.remote, code: "unauthenticated" };
-    loginRules.log.info("refused an HTTP request: wrong password, or no such user", what);
-  }
   const challenge = { "www-authenticate": 'Basic realm="denamo", charset="UTF-8"' };
-  throw refusal("login-needed", "log in as a user; denamo user add creates one", challenge);
+  if (login === null) {
+    throw refusal("login-needed", "log in as a user; denamo user add creates one", challenge);
+  }
+  if (loginRules.whyNotJoined?.()) throw refusal("unavailable", NO_USERS_YET);
+  const what = { audit: "refusal", remote: request.remote, code: "unauthenticated" };
+  loginRules.log.info("refused an HTTP request: wrong password, or no such user", what);
+  // If the dashboard's script got a challenge, the browser would hold the response back behind its login dialog. The
+  // page could then not tell a changed password from a node that does not respond.
+  const isFromScript = site === "same-origin" && headers["sec-fetch-dest"] === "empty";
+  throw refusal("login-needed", "the user name or the password is wrong", isFromScript ? {} : challenge);
 }
 
 /** Whether a page of `origin` came from this node, directly or through a proxy. `site` is `Sec-Fetch-Site`. */

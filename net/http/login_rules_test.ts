@@ -65,6 +65,19 @@ Deno.test("with a secret, everybody must log in as a user, and refused requests 
   assertEquals((await closed("GET", "/who", { ...far, isEncrypted: true })).text, '"ann"\n');
 });
 
+Deno.test("a wrong password is named as the cause, and only a script of the dashboard gets no login dialog", async () => {
+  const ask = (target: string, more = {}) =>
+    closed("GET", target, { headers: { ...basic("ann:guess"), ...more } });
+  assertEquals(await refused(ask("/who")), "401 the user name or the password is wrong");
+  const page = await ask("/", { accept: "text/html,*/*" });
+  assertMatch(page.text, /^The dashboard cannot be opened: the user name or the password is wrong\./);
+  const script = await ask("/who", { "sec-fetch-site": "same-origin", "sec-fetch-dest": "empty" });
+  assertEquals([page, script].map(({ status, headers }) => [status, "www-authenticate" in headers]), [
+    [401, true],
+    [401, false],
+  ]);
+});
+
 Deno.test("a web page from another site can neither read nor change a node's data through the visitor's browser", async () => {
   const from = (host: string, origin?: string): Asked => ({ headers: { host, ...(origin && { origin }) } });
   for (

@@ -10,7 +10,7 @@ import { askAt, askOperator } from "../native/operator_requests.ts";
 import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { HttpError, json, refusal, refuseIfStale } from "./http_message.ts";
-import { parseKey } from "./key_routes.ts";
+import { DATABASE, parseKey } from "./key_routes.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
 import { camelCase, type Route, route, type RouteCall } from "./route.ts";
@@ -155,12 +155,13 @@ export function nodeRoutes(operators: Operators): readonly Route[] {
       description: ADMIN_ONLY,
       item: "The bytes of the key, percent-encoded.",
       query: {
+        database: DATABASE,
         timeout: whole(1, EXPLAIN_MS, `Milliseconds to wait for the replicas. Default ${EXPLAIN_MS}.`),
       },
       answers: describeAnswer("Explanation"),
       async answer(call) {
-        const { timeout: timeoutMs = EXPLAIN_MS } = call.query;
-        return json(await operators.ask(call, "explain", { key: parseKey(call.item), timeoutMs }));
+        const { timeout: timeoutMs = EXPLAIN_MS, database = 0 } = call.query;
+        return json(await operators.ask(call, "explain", { key: parseKey(call.item), database, timeoutMs }));
       },
     }),
     route("GET /v1/background", {

@@ -254,7 +254,10 @@ export const SCHEMAS = {
     bytes: number,
     estimateMs: number,
     warnings: described(list(string), "Problems after the change, and reasons why it is impossible now."),
-  }, { updates: list(record({ id: string, zone: string, weight: number })) }),
+  }, {
+    updates: list(record({ id: string, zone: string, weight: number })),
+    isMember: described(boolean, "Set if the node at `address` is already a member."),
+  }),
   Changed: record({ epoch: integer }, {
     partitions: integer,
     members: list(record(member, memberOptions)),
@@ -266,6 +269,10 @@ export const SCHEMAS = {
     list(list(span)),
     "The spans of each request. The root span, which has no parent, is the request itself.",
   ),
+  Slowest: record({
+    silent: described(list(string), "The members that did not respond. Their requests are missing."),
+    requests: named("Traces"),
+  }),
 } satisfies Readonly<Record<string, JsonSchema>>;
 
 const ABOUT =

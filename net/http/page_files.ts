@@ -1,6 +1,7 @@
 import { meetsIfNoneMatch, parsePreconditions } from "./conditions.ts";
-import { tagOf } from "./http_message.ts";
+import { type HttpAnswer, type HttpError, type HttpRequest, plain, tagOf } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
+import { splitTarget } from "./parameters.ts";
 import * as texts from "./page/texts.ts";
 
 const { css, icon, page, theme, uplotCss, ...scripts } = texts;
@@ -43,4 +44,18 @@ export function pageRoutes(): readonly Route[] {
           : { status: 200, headers, body: text },
     });
   });
+}
+
+/** Whether a browser is opening the dashboard. */
+export function isPageLoad({ method, target, headers: { accept = "" } }: HttpRequest): boolean {
+  return method === "GET" && splitTarget(target).path === "/" && accept.includes("text/html");
+}
+
+/** Answers a refused {@link isPageLoad} with a sentence in place of JSON, because a person will read the response. */
+export function failedPage(
+  { failure: { code, message }, answer: { status, headers } }: HttpError,
+): HttpAnswer {
+  const advice = code === "login-needed" ? "\nReload this page to log in.\n" : "";
+  const page = plain(`The dashboard cannot be opened: ${message}.\n${advice}`, status);
+  return { ...page, headers: { ...headers, ...page.headers } };
 }

@@ -21,7 +21,7 @@ export function requestRows({ scale, manyMembers }: Input): readonly RequestRow[
   });
   const members = many(MAX_PARTS - 3, (index) => String(index * 7_919 % MAX_PARTS).padStart(64));
   const views =
-    "status health cluster ring partitions background events slow-requests top overview openapi.json";
+    "status health cluster ring partitions background events slow-requests slowest top overview openapi.json";
   return [
     ...["/healthz", "/readyz", "/metrics", ...views.split(" ").map((name) => `/v1/${name}`)]
       .concat(pageRoutes().map(({ path }) => path)).map((path) => [`GET ${path}`, 200] as const),

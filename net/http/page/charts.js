@@ -1,12 +1,17 @@
-/** Charts of the last hours. They stop updating while the user hovers over them or has selected a range. */
+/** Charts of the last hours. They stop updating while the mouse is over them, or the user has selected a range. */
 
 import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
+import { useEscape } from "./controls.js";
 import { Mark } from "./ring.js";
+import { Heading } from "./source.js";
 import { SYMBOLS } from "./story.js";
 import { clock, counted, duration, number } from "./words.js";
 
 /** The ranges to choose from, in minutes. */
 const RANGES = [5, 30, 120, 600];
+
+/** How long the cursor stays after a tap. Unlike a mouse, a finger cannot leave the chart. */
+const TAP_MS = 5_000;
 
 /** Writes the numbers of an axis, such as `1.2K`. */
 const SHORT = new Intl.NumberFormat("en", { notation: "compact" });
@@ -14,7 +19,7 @@ const perSecond = (value) => `${SHORT.format(value)}/s`;
 
 /**
  * The charts, in the order of the figures in `Sample.members`. `meaning` explains the figure in a sentence, and `unit`
- * writes a value with its unit.
+ * writes a value with its unit. `whyUnknown` replaces `meaning` if members have reported, but not this figure.
  */
 const CHARTS = [
   {
@@ -30,9 +35,9 @@ const CHARTS = [
     title: "Latency",
     lines: ["p99Ms"],
     unit: (ms) => ms < 1_000 ? `${SHORT.format(ms)} ms` : `${SHORT.format(ms / 1_000)} s`,
-    value: ({ p99Ms }) => p99Ms === null ? "unknown" : duration(p99Ms),
-    meaning: ({ p99Ms }) =>
-      p99Ms === null ? "Too few requests to measure." : "99th percentile (p99) on the slowest member",
+    value: ({ p99Ms }) => duration(p99Ms),
+    meaning: () => "99th percentile (p99) on the slowest member",
+    whyUnknown: "Too few requests to measure.",
   },
   {
     title: "Hints",
@@ -76,7 +81,10 @@ export function thinned(samples, { fromMs, toMs }) {
   // Align the groups to absolute time, not to the start of the range, or the lines would jitter as it moves.
   const groups = Map.groupBy(inRange, ({ atMs }) => Math.floor(atMs / intervalMs)).values();
   return [...groups].map((some) => {
-    const mean = (name) => some.reduce((sum, sample) => sum + sample[name], 0) / some.length;
+    const mean = (name) => {
+      const values = some.flatMap((sample) => sample[name] ?? []);
+      return values.length === 0 ? null : values.reduce((sum, value) => sum + value) / values.length;
+    };
     const latencies = some.flatMap(({ p99Ms }) => p99Ms ?? []);
     const names = ["reads", "writes", "failures", "hints", "repairs"];
     return {
@@ -84,6 +92,7 @@ export function thinned(samples, { fromMs, toMs }) {
       atMs: some.at(-1).atMs,
       p99Ms: latencies.length === 0 ? null : Math.max(...latencies),
       members: joinMembers(some),
+      partial: some.findLast(({ partial }) => partial)?.partial,
     };
   });
 }
@@ -122,13 +131,21 @@ function memberLines(chart, marks) {
 }
 
 /** Shows all charts. They share one time range and one cursor. */
-export function Charts({ samples, news, marks, overview }) {
+export function Charts({ samples, news, marks, overview, asOf }) {
   const [wantsEach, setWantsEach] = useState(false);
   const [minutes, setMinutes] = useState(RANGES[1]);
   const [chosen, setChosen] = useState(null);
   const [pointed, setPointed] = useState(null);
+  const [isHovered, setHovered] = useState(false);
+  const tapTimer = useRef(0);
   const held = useRef(samples);
-  if (pointed === null) held.current = samples;
+  if (pointed === null || !isHovered) held.current = samples;
+  useEscape(chosen !== null, () => setChosen(null));
+  useEscape(pointed !== null && !isHovered, () => setPointed(null));
+  const onPointerUp = ({ pointerType }) => {
+    clearTimeout(tapTimer.current);
+    if (pointerType !== "mouse") tapTimer.current = setTimeout(() => setPointed(null), TAP_MS);
+  };
   const toMs = held.current.at(-1).atMs;
   // A node that has just started has little history, so shorten the range to fit it, down to `MIN_MS`.
   const sinceMs = Math.min(held.current[0].atMs, toMs - MIN_MS);
@@ -148,7 +165,7 @@ export function Charts({ samples, news, marks, overview }) {
   return html`
     <section class="charts" aria-labelledby="figures">
       <header>
-        <h2 id="figures">Charts</h2>
+        <${Heading} id="figures" title="Charts" asOf=${asOf} />
         <span class="when" aria-live="off">${when}</span>
         ${hasEach && html`
           <div class="choice" role="group" aria-label="Chart series">
@@ -166,22 +183,35 @@ export function Charts({ samples, news, marks, overview }) {
           )}
         </div>
       </header>
-      <div class="grid">
+      <div class="grid" onPointerEnter=${({ pointerType }) => setHovered(pointerType === "mouse")}
+        onPointerLeave=${() => setHovered(false)} onPointerUp=${onPointerUp}>
         ${CHARTS.map((chart) => {
           const lines = isEach ? memberLines(chart, marks) : totalLines(chart);
           return html`
             <figure key=${chart.title}>
-              <figcaption><h3>${chart.title}</h3> <strong>${chart.value(sample)}</strong>
-                ${isEach
-                  ? html`<${Legend} ...${{ chart, lines, sample }} />`
-                  : html`<p>${chart.meaning(sample, overview)}</p>`}</figcaption>
+              <${Caption} ...${{ chart, lines, sample, overview, isEach }} />
               <${Chart} key=${lines.map(({ colour }) => colour).join()} samples=${shown} onChoose=${setChosen}
-                onPoint=${setPointed} ...${{ chart, lines, news, range }} />
+                onPoint=${setPointed} isPointed=${pointed !== null} ...${{ chart, lines, news, range }} />
             </figure>
           `;
         })}
       </div>
     </section>
+  `;
+}
+
+/** The figure of a sample in words. It says so if the figure is unknown, or leaves out some members. */
+function Caption({ chart, lines, sample, overview, isEach }) {
+  const isKnown = sample[chart.lines[0]] !== null;
+  const { partial } = sample;
+  let meaning = "Nothing was measured at this time.";
+  if (isKnown) meaning = chart.meaning(sample, overview);
+  else if (sample.reads !== null) meaning = chart.whyUnknown;
+  return html`
+    <figcaption><h3>${chart.title}</h3> <strong>${isKnown ? chart.value(sample) : "unknown"}</strong>
+      ${isKnown && partial?.counted > 0 &&
+        html`<small class="warning">on ${partial.counted} of ${partial.members} members</small>`}
+      ${isEach ? html`<${Legend} ...${{ chart, lines, sample }} />` : html`<p>${meaning}</p>`}</figcaption>
   `;
 }
 
@@ -207,7 +237,7 @@ function isMarked({ kind }) {
 }
 
 /** The library `uPlot` draws the chart. This component only passes it the new data. */
-function Chart({ chart, lines, samples, news, range, onChoose, onPoint }) {
+function Chart({ chart, lines, samples, news, range, isPointed, onChoose, onPoint }) {
   const place = useRef(null);
   const plot = useRef(null);
   const props = useRef({});
@@ -236,6 +266,10 @@ function Chart({ chart, lines, samples, news, range, onChoose, onPoint }) {
     plot.current.setData(dataOf(props.current), false);
     plot.current.setScale("x", { min: range.fromMs / 1_000, max: range.toMs / 1_000 });
   }, [samples]);
+  useEffect(() => {
+    // Hide the cursor. Otherwise `uPlot` would report it again with the next data.
+    if (!isPointed) plot.current.setCursor({ left: -10, top: -10 }, false);
+  }, [isPointed]);
   const onKeyDown = (event) => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (step === undefined) return;

@@ -2,11 +2,13 @@
 
 import { html, useState } from "./preact.js";
 import { groupProblems, isOwn, named } from "./advice.js";
-import { ask } from "./api.js";
+import { ask, urlOf } from "./api.js";
+import { Action, useEscape } from "./controls.js";
 import { copiesInWords, Mark } from "./ring.js";
+import { NO_VERDICT, otherDashboards, whyOld } from "./source.js";
 import { clock, counted, duration, sentence, size } from "./words.js";
 
-export const HEADINGS = { healthy: "Healthy", degraded: "Degraded", failing: "Failing" };
+const HEADINGS = { healthy: "Healthy", degraded: "Degraded", failing: "Failing" };
 const MEANINGS = {
   degraded: "Requests are served, but something needs attention.",
   failing: "Requests are failing.",
@@ -17,7 +19,13 @@ const SHAPES = {
   healthy: "M10 1a9 9 0 1 0 0 18a9 9 0 1 0 0-18Zm-4.5 9.2l3 3l6-6.4",
   degraded: "M10 1.5L19 18H1ZM10 7v5.5M10 14.6v1",
   failing: "M6.3 1h7.4L19 6.3v7.4L13.7 19H6.3L1 13.7V6.3ZM6.8 6.8l6.4 6.4M13.2 6.8l-6.4 6.4",
+  unknown: "M10 1a9 9 0 1 0 0 18a9 9 0 1 0 0-18ZM7.3 7.7a2.7 2.7 0 1 1 2.7 2.7v1.2M10 14.6v.1",
 };
+
+/** Returns the word for the state of the cluster. There is none unless the overview is current. */
+export function verdictOf({ severity }, { phase }) {
+  return NO_VERDICT[phase] ?? HEADINGS[severity];
+}
 
 export function Severity({ severity }) {
   return html`
@@ -52,19 +60,21 @@ export function actionOf(command) {
 /** How many kinds of problems are shown until the user expands the list. */
 const FEW = 3;
 
-export function HealthReport({ overview, ring, marks, onPlan }) {
+export function HealthReport({ overview, source, asOf, ring, marks, onPlan }) {
   const { severity, problems, members, change, sample: { atMs: nowMs } } = overview;
   const away = new Set(members.filter(({ liveness }) => liveness !== "alive").map(({ id }) => id));
-  const copies = ring === null ? "" : copiesInWords(ring, away);
   const markOf = new Map(members.map(({ id, address }) => [address, marks.get(id)]));
   const [shown, more] = useFew(groupProblems(problems, [...markOf.keys()]), FEW, "problem");
   const alive = members.length - away.size;
-  const all = members.length;
-  const healthy = all === 1 ? "The only member is alive." : `All ${all} members are alive.`;
+  const lead = asOf
+    ? `${whyOld(source)} The state of the cluster is unknown. At ${asOf}, it was ${severity}.`
+    : stateInWords(overview, ring, away);
   return html`
     <section class="health" aria-labelledby="health">
-      <h1 id="health" aria-live="polite"><${Severity} severity=${severity} /> ${HEADINGS[severity]}</h1>
-      <p class="lead">${MEANINGS[severity] ?? healthy} ${copies}</p>
+      <h1 id="health" aria-live="polite"><${Severity} severity=${asOf ? "unknown" : severity} />
+        ${verdictOf(overview, source)}</h1>
+      <p class="lead">${lead}</p>
+      ${source.phase === "lost" && html`<${OtherDashboards} overview=${overview} />`}
       ${change && html`<${Change} change=${change} members=${members} />`}
       ${!change && html`<${Staged} members=${members} />`}
       <ol class="problems">
@@ -77,9 +87,40 @@ export function HealthReport({ overview, ring, marks, onPlan }) {
   `;
 }
 
+function stateInWords({ severity, members }, ring, away) {
+  const all = members.length;
+  const alive = all === 1 ? "The only member is alive." : `All ${all} members are alive.`;
+  const silent = members.filter(({ id, summary, overdueMs }) =>
+    !away.has(id) && (summary === null || overdueMs !== undefined)
+  ).map(({ address }) => address);
+  return [
+    MEANINGS[severity] ?? (away.size === 0 && alive),
+    ring !== null && copiesInWords(ring, away),
+    silent.length > 0 && `There is no current report from ${named(silent)}.`,
+  ].filter(Boolean).join(" ");
+}
+
+function OtherDashboards({ overview }) {
+  const ways = otherDashboards(overview, urlOf(""));
+  const links = ways.filter(({ link }) => link);
+  // One tunnel for each machine is enough.
+  const tunnels = new Map(ways.flatMap(({ tunnel }) => tunnel ? [[tunnel.split(" ").at(-1), tunnel]] : []));
+  return html`
+    ${links.length > 0 && html`
+      <p class="others">Other members also serve this dashboard:
+        ${links.map(({ address, link }) => html`<a key=${address} href=${link}>${address}</a>`)}</p>
+    `}
+    ${tunnels.size > 0 && html`
+      <p class="others">Other members also serve this dashboard. Close your tunnel, and open one of these:
+        ${[...tunnels.values()].map((tunnel) => html`<${Command} key=${tunnel} text=${tunnel} />`)}</p>
+    `}
+  `;
+}
+
 /** Cuts a list to its first `few` items. Returns the items to show, and a button that shows all or cuts again. */
 export function useFew(items, few, noun) {
   const [isWhole, setWhole] = useState(false);
+  useEscape(isWhole, () => setWhole(false));
   const button = html`<button class="plain more" onClick=${() => setWhole(!isWhole)}>
     ${isWhole ? `Show only ${few}` : `Show all ${counted(items.length, noun)}`}</button>`;
   return [isWhole ? items : items.slice(0, few), items.length > few && button];
@@ -158,7 +199,7 @@ function Act({ label, path }) {
     setOutcome("One moment…");
     setOutcome(await ask(path, { method: "POST" }).then(() => "Done.", (error) => sentence(error.message)));
   };
-  return html`<button onClick=${act}>${label}</button> <span role="status">${outcome}</span>`;
+  return html`<${Action} onAct=${act}>${label}<//> <span role="status">${outcome}</span>`;
 }
 
 export function Command({ text }) {

@@ -2,6 +2,7 @@
 
 import { html } from "./preact.js";
 import { useFew } from "./health.js";
+import { Heading } from "./source.js";
 import { number } from "./words.js";
 
 /** How many rows are shown until the user expands the table. */
@@ -14,7 +15,7 @@ const OUTCOMES = {
   "not-isolated": "over several keys: not isolated",
 };
 
-export function Incompatibilities({ members }) {
+export function Incompatibilities({ members, asOf }) {
   const all = members.flatMap(({ summary }) => summary?.incompatibilities ?? []);
   const rows = [...Map.groupBy(all, ({ reason, command }) => `${reason} ${command}`)]
     .map(([id, same]) => ({ ...same[0], id, count: same.reduce((sum, { count }) => sum + count, 0) }))
@@ -24,9 +25,11 @@ export function Incompatibilities({ members }) {
   return html`
     <section class="incompatibilities" aria-labelledby="incompatibilities">
       <header>
-        <h2 id="incompatibilities">Redis compatibility issues</h2>
+        <${Heading} id="incompatibilities" title="Redis compatibility issues" asOf=${asOf} />
       </header>
-      <p>Applications often hide these errors. A member's counts reset when it restarts.</p>
+      <p>Applications often hide these errors. A member's counts reset when it restarts.
+        ${members.some(({ summary }) => summary === null) &&
+          " Members that do not report are not included."}</p>
       <ol>
         ${shown.map(({ id, command, reason, count }) =>
           html`

@@ -1,93 +1,93 @@
 /** The dashboard: follows the cluster, and puts the parts of the page together. */
 
-import { html, render, useEffect, useMemo, useState } from "./preact.js";
+import { html, render, useEffect, useLayoutEffect, useMemo, useState } from "./preact.js";
 import { ask, follow } from "./api.js";
 import { Charts } from "./charts.js";
+import { focusHeading, watchKeyboard } from "./controls.js";
+import { extendHistory, NO_HISTORY } from "./history.js";
 import { Keys } from "./keys.js";
+import { useLookup } from "./lookup.js";
 import { Members } from "./members.js";
 import { Incompatibilities } from "./incompatibilities.js";
 import { marksOf, Ring } from "./ring.js";
 import { Slow } from "./slow.js";
+import { Banner, Connection, timeIfOld } from "./source.js";
 import { Story } from "./story.js";
 import { Top } from "./top.js";
-import { HEADINGS, HealthReport } from "./health.js";
-import { clock } from "./words.js";
+import { HealthReport, verdictOf } from "./health.js";
 
-/** The charts go back this far, even if the page is open for longer. */
-const PAST_MS = 10 * 3_600_000;
+/** Follows the cluster. Returns the last overview, its `Source`, the history, and the user who has logged in. */
+function useCluster() {
+  const [cluster, setCluster] = useState(
+    { overview: null, source: { phase: "paused" }, history: NO_HISTORY, user: null },
+  );
+  useEffect(() =>
+    follow({
+      overview(overview, past) {
+        const address = overview.members.find(({ id }) => id === overview.node)?.address ?? "this node";
+        setCluster(({ history, user }) => ({
+          overview,
+          source: { phase: "live", address, atMs: Date.now() },
+          history: extendHistory(history, overview, past),
+          user: past === null ? user : past.user ?? null,
+        }));
+      },
+      stop({ phase, cause }) {
+        setCluster((before) => ({ ...before, source: { ...before.source, phase, cause } }));
+      },
+    }), []);
+  return cluster;
+}
 
 function Page() {
-  const [overview, setOverview] = useState(null);
-  const [past, setPast] = useState({ samples: [], news: [] });
-  const [lostMs, setLost] = useState(null);
+  const { overview, source, history, user } = useCluster();
   const [ring, setRing] = useState(null);
   const [pointed, setPointed] = useState(null);
   const [plan, setPlan] = useState(null);
-  const [found, setFound] = useState(null);
-  useEffect(() =>
-    follow({
-      past: setPast,
-      overview(now) {
-        setOverview(now);
-        const { atMs: nowMs } = now.sample;
-        // After a connection, the history may already contain the first overview. Do not add it twice.
-        const isEarlier = ({ atMs }) => atMs < nowMs && atMs > nowMs - PAST_MS;
-        setPast(({ samples, news }) => ({
-          samples: [...samples.filter(isEarlier), now.sample],
-          news: [...news.filter(isEarlier), ...now.news],
-        }));
-      },
-      lost: (isLost) => setLost((before) => isLost ? before ?? Date.now() : null),
-    }), []);
-  useEffect(() => {
-    if (overview !== null) document.title = `${HEADINGS[overview.severity]}: ${overview.cluster} (denamo)`;
-  }, [overview?.severity]);
+  const lookup = useLookup(user);
+  const title = overview === null ? "denamo" : `${verdictOf(overview, source)}: ${overview.cluster} (denamo)`;
+  // An ordinary effect would be delayed while the page is hidden.
+  useLayoutEffect(() => {
+    document.title = title;
+  }, [title]);
   useEffect(() => {
     // If the node does not answer, it is asked again after the next overview.
     if (overview !== null && overview.ring.checksum !== ring?.checksum) ask("ring").then(setRing, () => {});
   }, [overview]);
   const marks = useMemo(() => marksOf(ring?.members ?? []), [ring]);
-  if (overview === null) {
-    return html`<p class="waiting" role="status">${lostMs ? "The node is not responding." : ""}</p>`;
-  }
+  if (overview === null) return html`<${Banner} source=${source} />`;
+  const { members, change } = overview;
+  const asOf = source.phase === "live" ? null : timeIfOld(source, source.atMs);
+  const onFind = (key) => {
+    lookup.find(key);
+    focusHeading(document.querySelector(".keys"));
+  };
   return html`
     <header class="top">
-      <img src="page/icon.svg" alt="" width="20" /> <strong>denamo</strong> <span>cluster ${overview
-        .cluster}</span>
-      <${Connection} overview=${overview} lostMs=${lostMs} />
+      <img src="page/icon.svg" alt="" width="20" /> <strong>denamo</strong>
+      <span>cluster ${overview.cluster}</span>
+      <${Connection} ...${{ source, asOf, user }} />
     </header>
-    <main>
-      <${HealthReport} ...${{ overview, ring, marks, onPlan: setPlan }} />
-      <${Members} ...${{ overview, marks, pointed, onPoint: setPointed, plan, onPlan: setPlan }} />
-      <${Incompatibilities} members=${overview.members} />
-      ${past.samples.length > 0 && html`<${Charts} ...${past} ...${{ marks, overview }} />`}
-      <${Story} news=${past.news} sinceMs=${past.samples[0]?.atMs ?? 0} />
-      <${Top} />
-      <${Slow} members=${overview.members} marks=${marks} />
+    <main class=${asOf ? "old" : ""}>
+      <${HealthReport} ...${{ overview, source, asOf, ring, marks, onPlan: setPlan }} />
+      <${Members} ...${{ overview, asOf, marks, pointed, onPoint: setPointed, plan, onPlan: setPlan }} />
+      <${Incompatibilities} ...${{ members, asOf }} />
+      <${Charts} samples=${history.samples} news=${history.news} ...${{ marks, overview, asOf }} />
+      <${Story} news=${history.news} sinceMs=${history.samples[0].atMs} asOf=${asOf} />
+      <${Top} ...${{ source, onFind }} />
+      <${Slow} ...${{ members, marks, source }} />
     </main>
-    <aside>
-      <${Keys} ...${{ marks, found, onFound: setFound, onPoint: setPointed }} />
+    <aside class=${asOf ? "old" : ""}>
+      <${Keys} ...${{ marks, lookup, onPoint: setPointed }} />
       ${ring && html`
-        <${Ring} members=${overview.members} change=${overview.change} plan=${plan?.seen ?? null}
-          found=${found?.place.replicas ? found.place : null} onPoint=${setPointed}
-          ...${{ ring, marks, pointed }} />
+        <${Ring} plan=${plan?.seen ?? null} place=${lookup.found?.place ?? null} onPoint=${setPointed}
+          ...${{ ring, marks, members, change, pointed, asOf }} />
       `}
     </aside>
+    <${Banner} source=${source} />
   `;
 }
 
-/** Names the node that the page comes from. If it is gone, links lead to the pages of other members. */
-function Connection({ overview: { node, members }, lostMs }) {
-  const address = members.find(({ id }) => id === node)?.address ?? "this node";
-  if (lostMs === null) return html`<span class="live" role="status">live, as ${address} sees it</span>`;
-  const others = members.filter(({ id, summary }) => id !== node && summary?.dashboard).slice(0, 5);
-  return html`
-    <p class="lost" role="status">
-      ${address} has not responded since ${clock(lostMs)}. This is the last known state. Retrying…
-      ${others.length > 0 && " Other members also serve this dashboard:"}
-      ${others.map(({ id, address, summary }) => html`<a key=${id} href=${summary.dashboard}>${address}</a>`)}
-    </p>
-  `;
-}
-
-render(html`<${Page} />`, document.getElementById("page"));
+const root = document.getElementById("page");
+watchKeyboard(root);
+render(html`<${Page} />`, root);

@@ -5,7 +5,9 @@ import type { Ring } from "../../../actors/dynamo/ring/ring.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { groupProblems } from "./advice.js";
 import { hintsInWords, thinned } from "./charts.js";
-import { upToDate } from "./keys.js";
+import { replicasInWords, upToDate } from "./replicas.js";
+import { extendHistory, NO_HISTORY } from "./history.js";
+import { otherDashboards } from "./source.js";
 import { copiesInWords, marksOf, movesOf } from "./ring.js";
 import { stepsOf } from "./slow.js";
 import { FakeCluster } from "./testing/fake_cluster.ts";
@@ -129,4 +131,57 @@ Deno.test("dashboard: a chart point that combines samples shows their average co
   assertEquals([some[0]!.reads, some[0]!.writes, some[0]!.p99Ms, some[1]!.p99Ms], [0.5, 1, 90, null]);
   assertEquals(some[0]!.members, { 2: [0.5, 19, 0, 0] });
   assertEquals(thinned(samples, { fromMs: 0, toMs: 20_000 }).length, 11);
+});
+
+Deno.test("dashboard: a replica that gives no answer is no evidence that a key is missing or deleted", () => {
+  const say = (...answers: string[]) =>
+    replicasInWords(answers.map((answer) => (
+      { answer: answer === "deleted" ? "found" : answer, siblings: [{ tombstone: answer === "deleted" }] }
+    )));
+  assertEquals(say("silent", "silent"), "No replica answered.");
+  assertEquals(say("silent", "incomplete"), "No replica can tell whether it has this key.");
+  assertEquals(say("missing", "missing"), "No replica has this key.");
+  assertEquals(say("deleted", "missing"), "This key was deleted.");
+  const rest = "Nothing is known about 1 replica.";
+  assertEquals(say("missing", "silent"), `1 of 2 replicas does not have this key. ${rest}`);
+  assertEquals(say("deleted", "unreadable"), `1 of 2 replicas has a tombstone. ${rest}`);
+  assertEquals(say("found", "found", "silent"), `2 of 3 replicas have it. ${rest}`);
+});
+
+Deno.test("dashboard: another member gets a link only if the link leads to that member", () => {
+  const ways = (here: string, address: string, ...dashboards: string[]) => {
+    const members = dashboards.map((dashboard, id) => ({
+      id,
+      address,
+      liveness: "alive",
+      summary: { dashboard },
+    }));
+    return otherDashboards({ node: 0, members }, here).map(({ link, tunnel }: Record<string, string>) =>
+      link ?? tunnel
+    );
+  };
+  const [first, second] = ["http://127.0.0.1:9001/", "http://127.0.0.1:9002/"];
+  assertEquals(ways(first, "127.0.0.1:3002", first, second), [second]);
+  assertEquals(ways("http://localhost:81/", "127.0.0.1:3002", first, second), []);
+  assertEquals(ways("http://localhost:81/", "node2:3001", first, first), ["ssh -L 81:127.0.0.1:9001 node2"]);
+  assertEquals(ways("https://proxy/", "node2:3001", first, first), []);
+  assertEquals(ways("https://proxy/", "node2:3001", "https://proxy/", "https://proxy/"), []);
+  assertEquals(ways(first, "node2:3001", "https://node1:9001/", "https://node2:9001/"), [
+    "https://node2:9001/",
+  ]);
+});
+
+Deno.test("dashboard: the history takes each event once, has a gap where nothing was measured, and is of one cluster", () => {
+  const at = (seconds: number, more = {}) => ({ atMs: 1_000 * seconds, reads: seconds, ...more });
+  const overview = (sample: object, news: object[] = [], clusterId = "a") => ({ clusterId, sample, news });
+  const reads = ({ samples }: { samples: { reads: number | null }[] }) => samples.map(({ reads }) => reads);
+  const news = [at(6, { text: "b is down" })];
+  const first = extendHistory(NO_HISTORY, overview(at(6), news), { samples: [at(3), at(6)], news });
+  assertEquals([reads(first), first.news], [[3, 6], news]);
+  const resumed = extendHistory(first, overview(at(12)), { samples: [at(3), at(6), at(9)], news });
+  assertEquals([reads(resumed), resumed.news], [[3, 6, 9, 12], news]);
+  const unmeasured = at(60, { partial: { counted: 0, members: 3 } });
+  const restarted = extendHistory(resumed, overview(at(63)), { samples: [unmeasured], news: [] });
+  assertEquals([reads(restarted), restarted.news.length], [[3, 6, 9, 12, null, null, 63], 2]);
+  assertEquals(extendHistory(restarted, overview(at(66), [], "b"), null).samples, [at(66)]);
 });

@@ -57,10 +57,12 @@ export function copiesInWords({ members, owners }, away) {
 }
 
 /**
- * Draw the ring. `change` is the membership change under way, and `plan` is a change that is only planned. `found` is
- * the key that was looked up, and `pointed` is the id of the member under the pointer.
+ * Draw the ring. `change` is the membership change under way, and `plan` is a change that is only planned. `place`
+ * has the replicas of the key that was looked up; a plan takes precedence over it. `pointed` is the id of the member
+ * under the pointer. `asOf` is the time of the members' states, if those are old.
  */
-export function Ring({ ring, marks, members, change, plan, found, pointed, onPoint }) {
+export function Ring({ ring, marks, members, change, plan, place, pointed, onPoint, asOf }) {
+  const found = plan ? null : place;
   const arcs = useMemo(() => arcsOf(ring), [ring]);
   const copies = useMemo(() => copiesOf(arcs), [arcs]);
   const away = new Set(members.filter(({ liveness }) => liveness !== "alive").map(({ id }) => id));
@@ -79,7 +81,7 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
   return html`
     <figure class=${found ? "ring found" : "ring"}>
       <svg viewBox=${isSmall ? `0 0 ${SIDE} ${SIDE}` : `-60 -20 ${SIDE + 120} ${SIDE + 40}`} role="img"
-        aria-label=${copiesInWords(ring, away)}>
+        aria-label=${`${asOf ? `As of ${asOf}: ` : ""}${copiesInWords(ring, away)}`}>
         <${Patterns} />
         ${[...copies].map(([index, path]) => {
           const { id, address } = ring.members[index];
@@ -100,14 +102,19 @@ export function Ring({ ring, marks, members, change, plan, found, pointed, onPoi
         ${found && html`<${Place} ...${{ found, arcs, angles, radius, marks, away }} />`}
         ${!found && chords.length === 0 && html`
           <text class="big" x="240" y="242">${members.length - away.size} of ${members.length}</text>
-          <text class="small" x="240" y="264">${members.length === 1
-            ? "member is"
-            : "members are"} alive</text>
+          <text class="small" x="240" y="264">${aliveInWords(members.length, asOf)}</text>
         `}
       </svg>
-      <figcaption>${captionOf({ ring, plan, change, found, chords })}</figcaption>
+      <figcaption>${asOf && html`
+        <small class="as-of">as of ${asOf}</small>
+      `} ${captionOf({ ring, plan, change, found, chords })}</figcaption>
     </figure>
   `;
+}
+
+function aliveInWords(members, asOf) {
+  if (asOf) return `${members === 1 ? "member was" : "members were"} alive at ${asOf}`;
+  return `${members === 1 ? "member is" : "members are"} alive`;
 }
 
 /** Defines the striped fill for members that are suspect or down, and the arrowhead. */

@@ -1,11 +1,13 @@
 /**
- * The slowest requests, with the time that each step took. A node traces requests only while somebody asks for the
- * slowest ones. So the page asks only while this part of it can be seen.
+ * The slowest requests of all members. Those of the page's own node show the time that each step took. A node traces
+ * requests only while somebody asks for the slowest ones. So the page asks only while this part of it can be seen.
  */
 
 import { ask } from "./api.js";
 import { html, useEffect, useRef, useState } from "./preact.js";
-import { clock, duration, sentence } from "./words.js";
+import { named } from "./advice.js";
+import { Heading, timeIfOld } from "./source.js";
+import { clock, duration, moment, sentence } from "./words.js";
 
 const EVERY_MS = 5_000;
 
@@ -30,20 +32,32 @@ export function stepsOf(spans) {
   return below(null);
 }
 
-export function Slow({ members, marks }) {
+/** Asks for the slowest requests. Behind a load balancer, a node of release 0.1 may answer: it knows only its own. */
+async function askSlowest() {
+  try {
+    return await ask("slowest");
+  } catch (error) {
+    if (error.code !== "not-found") throw error;
+    return { requests: await ask("slow-requests"), silent: [], isOneNode: true };
+  }
+}
+
+export function Slow({ members, marks, source }) {
   const place = useRef(null);
-  const [requests, setRequests] = useState([]);
-  const [error, setError] = useState("");
+  const [{ report, atMs, error }, setState] = useState({});
   useEffect(() => {
     let timer = 0;
+    let isAsking = false;
     const refresh = async () => {
-      if (document.hidden) return;
+      if (document.hidden || isAsking) return;
+      isAsking = true;
       try {
-        setRequests(await ask("slow-requests"));
-        setError("");
-      } catch (error) {
-        setError(sentence(error.message));
+        setState({ report: await askSlowest(), atMs: Date.now() });
+      } catch ({ code, message }) {
+        const error = code === "forbidden" ? "this panel requires permission to read all keys" : message;
+        setState((before) => ({ ...before, error: sentence(error) }));
       }
+      isAsking = false;
     };
     const observer = new IntersectionObserver((entries) => {
       clearInterval(timer);
@@ -58,34 +72,56 @@ export function Slow({ members, marks }) {
     };
   }, []);
   const markOf = new Map(members.map(({ id, address }) => [address, marks.get(id)]));
+  const asOf = error && report ? moment(atMs) : timeIfOld(source, atMs);
+  const requests = (report?.requests ?? []).map(stepsOf).filter(({ length }) => length > 0)
+    .sort(([a], [b]) => b.span.durationMs - a.span.durationMs);
   return html`
     <section class="slow" aria-labelledby="slow" ref=${place}>
       <header>
-        <h2 id="slow">Slowest requests</h2>
+        <${Heading} id="slow" title="Slowest requests" asOf=${asOf} />
       </header>
       ${error && html`<p class="error">${error}</p>`}
-      ${requests.length === 0 &&
-        html`<p>No slow requests in the last ten minutes.</p>`}
-      ${requests.map((spans, index) =>
-        html`<${Request} key=${spans[0]?.traceId + spans[0]?.id} ...${{ spans, index, markOf }} />`
+      ${!report && !error && html`<p>Asking the members…</p>`}
+      ${report && html`<${Coverage} report=${report} isOld=${asOf !== null} />`}
+      ${requests.map((steps, index) =>
+        html`<${Request} key=${idOf(steps[0].span)} ...${{ steps, index, markOf }} />`
       )}
     </section>
   `;
 }
 
-function Request({ spans, index, markOf }) {
-  const steps = stepsOf(spans);
-  if (steps.length === 0) return null;
+/** Says which members the list covers. */
+function Coverage({ report: { requests, silent, isOneNode }, isOld }) {
+  let where = "all members";
+  if (isOneNode) where = "the node that serves this page";
+  else if (silent.length > 0) where = "the members that responded";
+  let text = `From the last ten minutes, on ${where}.`;
+  if (isOld) text = `The last known list${requests.length === 0 ? " was empty. It" : ""} covered ${where}.`;
+  else if (requests.length === 0) text = `No slow requests in the last ten minutes, on ${where}.`;
+  return html`
+    <p>${text}</p>
+    ${silent.length > 0 &&
+      html`<p class="error">No response from ${named(silent)}. Requests made there are not included.</p>`}
+  `;
+}
+
+function idOf({ node, id, name, durationMs, attributes: { key } }) {
+  return `${node} ${id} ${name} ${key} ${durationMs}`;
+}
+
+function Request({ steps, index, markOf }) {
   const [{ span: whole }] = steps;
   const maxMs = Math.max(...steps.map(({ fromMs, span }) => fromMs + span.durationMs));
-  const isFailed = whole.error !== null;
   const { key, user, cause } = whole.attributes;
   const name = [whole.name, key, user && `by ${user}`, cause && `(${cause})`].filter(Boolean).join(" ");
+  const line = html`<strong>${duration(whole.durationMs)}</strong> ${name} at ${whole.node},
+    ${" "}${clock(whole.startMs)}${
+    whole.error !== null && html`, <span class="error">${whole.error}</span>`
+  }`;
+  if (steps.length === 1) return html`<p class="request">${line}</p>`;
   return html`
     <details open=${index === 0}>
-      <summary><strong>${duration(whole.durationMs)}</strong> ${name} at ${whole.node},
-        ${" "}${clock(whole.startMs)}${isFailed &&
-          html`, <span class="error">${whole.error}</span>`}</summary>
+      <summary class="request">${line}</summary>
       <ol>
         ${steps.map((step) =>
           html`<${Step} key=${step.span.id} ...${{ step, maxMs, mark: markOf.get(step.span.node) }} />`

@@ -2,6 +2,7 @@
 
 import { html, useState } from "./preact.js";
 import { useFew } from "./health.js";
+import { Heading } from "./source.js";
 import { clock, sentence } from "./words.js";
 
 /** How many events are shown at first. */
@@ -10,7 +11,7 @@ const FEW = 12;
 export const SYMBOLS = new Map([[true, "▲"], [false, "▼"], [null, "◆"]]);
 const TONES = new Map([[true, "good"], [false, "bad"], [null, "plain"]]);
 
-export function Story({ news, sinceMs }) {
+export function Story({ news, sinceMs, asOf }) {
   const [wanted, setWanted] = useState("");
   const found = news.filter(({ text }) => text.toLowerCase().includes(wanted.trim().toLowerCase()))
     .toReversed();
@@ -18,13 +19,14 @@ export function Story({ news, sinceMs }) {
   return html`
     <section class="story" aria-labelledby="story">
       <header>
-        <h2 id="story">Events</h2>
+        <${Heading} id="story" title="Events" asOf=${asOf} />
         ${news.length > FEW && html`
           <input type="search" placeholder="Address or keyword" value=${wanted}
             aria-label="Show only events with this text" onInput=${({ target }) => setWanted(target.value)} />
         `}
       </header>
-      ${shown.length === 0 && html`<p>No events since ${clock(sinceMs, false)}.</p>`}
+      ${news.length === 0 && html`<p>No events since ${clock(sinceMs, false)}.</p>`}
+      ${news.length > 0 && found.length === 0 && html`<p>No event contains “${wanted}”.</p>`}
       <ol>
         ${shown.map(({ atMs, isGood, text }) =>
           html`

@@ -5,7 +5,9 @@
 
 import { ask } from "./api.js";
 import { html, useEffect, useState } from "./preact.js";
-import { duration, number, sentence, size } from "./words.js";
+import { useEscape } from "./controls.js";
+import { Heading, timeIfOld } from "./source.js";
+import { databaseInWords, duration, keyOf, number, sentence, size } from "./words.js";
 
 /**
  * The pause after a failure, and between checks of whether a hidden page is visible again. No pause is needed after a
@@ -13,27 +15,32 @@ import { duration, number, sentence, size } from "./words.js";
  */
 const AGAIN_MS = 2_000;
 const ROWS = 10;
-const LOCKS_DATABASE = 16;
 
-export function Top() {
+export function Top({ source, onFind }) {
   const [isOpen, setOpen] = useState(false);
+  const { report, atMs, error } = useSamples(isOpen);
+  useEscape(isOpen, () => setOpen(false));
   return html`
     <section class="hottest" aria-labelledby="hottest">
       <header>
-        <h2 id="hottest">Hottest keys, tags and users</h2>
+        <${Heading} id="hottest" title="Hottest keys, tags and users" asOf=${timeIfOld(source, atMs)} />
         <button aria-expanded=${String(isOpen)} onClick=${() => setOpen(!isOpen)}>${isOpen
           ? "Stop counting"
           : "Count calls"}</button>
       </header>
-      ${isOpen ? html`<${Samples} />` : html`<p>The members count calls only while this panel is open.</p>`}
+      ${isOpen
+        ? html`<${Samples} ...${{ report, error, onFind }} />`
+        : html`<p>The members count calls only while this panel is open.</p>`}
     </section>
   `;
 }
 
-function Samples() {
-  const [{ report, error }, setState] = useState({});
-  const [order, setOrder] = useState("callsPerS");
+/** Takes one sample after another while `isOpen`. Returns the last `report` with its time, or the last `error`. */
+function useSamples(isOpen) {
+  const [state, setState] = useState({});
   useEffect(() => {
+    setState({});
+    if (!isOpen) return;
     const closed = new AbortController();
     const refresh = async () => {
       if (closed.signal.aborted) return;
@@ -42,19 +49,23 @@ function Samples() {
         return;
       }
       try {
-        setState({ report: await ask("top", { signal: closed.signal }) });
+        setState({ report: await ask("top", { signal: closed.signal }), atMs: Date.now() });
         refresh();
       } catch (error) {
-        if (error.code === "forbidden") {
-          return setState({ error: "this panel requires the admin role" });
-        }
+        if (closed.signal.aborted) return;
+        if (error.code === "forbidden") return setState({ error: "this panel requires the admin role" });
         setState({ error: error.message });
         setTimeout(refresh, AGAIN_MS);
       }
     };
     refresh();
     return () => closed.abort();
-  }, []);
+  }, [isOpen]);
+  return state;
+}
+
+function Samples({ report, error, onFind }) {
+  const [order, setOrder] = useState("callsPerS");
   if (error) return html`<p class="error">${sentence(error)}</p>`;
   if (!report) return html`<p>Counting calls…</p>`;
   const { total, silent, keys, tags, users, slowest } = report;
@@ -65,21 +76,29 @@ function Samples() {
     <p>Cluster total: ${sums}</p>
     ${silent.length > 0 && html`<p class="error">${warning}</p>`}
     ${Object.entries({ Key: keys, Tag: tags, User: users }).map(([title, rows]) =>
-      rows.length > 0 && html`<${Ranking} key=${title} ...${{ title, rows, total, order, setOrder }} />`
+      rows.length > 0 && html`
+        <${Ranking} key=${title} onFind=${title === "Key" ? onFind : null}
+          ...${{ title, rows, total, order, setOrder }} />
+      `
     )}
     ${slowest.length > 0 && html`<${Slowest} calls=${slowest} />`}
   `;
 }
 
-function Ranking({ title, rows, total, order, setOrder }) {
+/** A table of keys, tags or users. If `onFind` is given, a click on a name looks it up. */
+function Ranking({ title, rows, total, order, setOrder, onFind }) {
   const sorter = (rate, label) =>
     html`
       <th class="figure" aria-sort=${order === rate ? "descending" : "none"}>
         <button class="plain" onClick=${() => setOrder(rate)}>${label}</button>
       </th>
     `;
-  const placeOf = ({ database }) =>
-    database && (database === LOCKS_DATABASE ? " (lock)" : ` (db ${database})`);
+  const nameOf = ({ name, database = 0 }) => {
+    const text = html`<code>${name}</code>${database > 0 && ` (${databaseInWords(database)})`}`;
+    if (onFind === null) return text;
+    return html`<button class="plain" onClick=${() =>
+      onFind({ name: keyOf(name), database })}>${text}</button>`;
+  };
   return html`
     <table>
       <thead>
@@ -94,8 +113,8 @@ function Ranking({ title, rows, total, order, setOrder }) {
       <tbody>
         ${rows.toSorted((a, b) => b[order] - a[order]).slice(0, ROWS).map((row) =>
           html`
-            <tr>
-              <th scope="row"><code>${row.name}</code>${placeOf(row)}</th>
+            <tr key=${`${row.database} ${row.name}`}>
+              <th scope="row">${nameOf(row)}</th>
               <td class="figure">${number(row.callsPerS)}</td>
               <td class="figure">${size(Math.round(row.bytesPerS))}</td>
               <td class="figure">${(100 * row[order] / (total[order] || 1)).toFixed(1)}%</td>

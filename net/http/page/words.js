@@ -38,6 +38,20 @@ export function clock(atMs, withSeconds = true) {
   return parts.map((part) => String(part).padStart(2, "0")).join(":");
 }
 
+/** The time of day, and also the date unless it is today: `Jan 5, 14:02:11`. */
+export function moment(atMs) {
+  const time = new Date(atMs);
+  if (time.toDateString() === new Date().toDateString()) return clock(atMs);
+  return `${time.toLocaleDateString("en", { month: "short", day: "numeric" })}, ${clock(atMs)}`;
+}
+
+/** The database that holds the locks. The lower numbers are those of Redis. */
+export const LOCKS_DATABASE = 16;
+
+export function databaseInWords(database) {
+  return database === LOCKS_DATABASE ? "lock" : `db ${database}`;
+}
+
 /** Turns a message into a sentence. Addresses at its beginning stay as they are. */
 export function sentence(message) {
   const text = /^[a-z]+[,:]? /.test(message) ? message[0].toUpperCase() + message.slice(1) : message;

@@ -82,7 +82,13 @@ const REQUESTS = {
   trace: { body: exact({ id: hexId(16) }), role: "read" },
   partitions: { body: nothing },
   top: { body: nothing },
-  explain: { body: exact({ key: bytes(LIMITS.keyBytes, 1), timeoutMs: integer(1, LIMITS.deadlineMs) }) },
+  explain: {
+    body: exact({
+      key: bytes(LIMITS.keyBytes, 1),
+      database: optional(integer(0, LOCKS_DATABASE)),
+      timeoutMs: integer(1, LIMITS.deadlineMs),
+    }),
+  },
   keys: {
     body: exact({
       place: nullable(

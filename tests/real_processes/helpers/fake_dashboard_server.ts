@@ -11,7 +11,8 @@ import type { Preview } from "../../../actors/messages/operator_protocol.ts";
 import { type MembershipChange, plan } from "../../../actors/dynamo/ring/plan.ts";
 import { type Member, partitionOf, preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import type { Span } from "../../../actors/runtime/tracing.ts";
-import { EVERY_MS } from "../../../net/http/event_routes.ts";
+import { event, EVERY_MS } from "../../../net/http/event_routes.ts";
+import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { pageRoutes } from "../../../net/http/page_files.ts";
 import { FakeCluster, type Scene, SCENES } from "../../../net/http/page/testing/fake_cluster.ts";
 import { percentDecode, splitTarget } from "../../../net/http/parameters.ts";
@@ -36,9 +37,9 @@ export class FakeDashboardServer implements AsyncDisposable {
   readonly asked: string[] = [];
   /** The changes that the page has asked for: method and path. */
   readonly changes: string[] = [];
-  /** The number of pages that follow the cluster now. */
-  streams = 0;
-  readonly #server: Deno.HttpServer<Deno.NetAddr>;
+  /** The streams of the pages that follow the cluster now, each with the timer for its next overview. */
+  readonly #streams = new Map<ReadableStreamDefaultController<Uint8Array>, ReturnType<typeof setInterval>>();
+  #server: Deno.HttpServer<Deno.NetAddr>;
 
   constructor(scene: Scene, port = 0) {
     this.cluster = new FakeCluster(scene, Date.now());
@@ -49,10 +50,12 @@ export class FakeDashboardServer implements AsyncDisposable {
       contentType: "application/json",
     });
     this.values.set("cart%3A1042", [cart(["lamp", "kettle"]), cart(["lamp", "two chairs"])]);
-    this.#server = Deno.serve(
-      { port, hostname: "127.0.0.1", onListen: () => {} },
-      (request) => this.#answer(request),
-    );
+    this.#server = this.#listen(port);
+  }
+
+  /** The number of pages that follow the cluster now. */
+  get streams(): number {
+    return this.#streams.size;
   }
 
   /** The address of the page. */
@@ -60,8 +63,45 @@ export class FakeDashboardServer implements AsyncDisposable {
     return `http://127.0.0.1:${this.#server.addr.port}/`;
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.#server.shutdown();
+  /** Returns a key with this prefix whose replicas are all down. */
+  keyWithoutReplicas(prefix: string): string {
+    const isLost = (key: string) => this.#explain(key).replicas.every(({ answer }) => answer === "silent");
+    return Array.from({ length: 100 }, (_, n) => `${prefix}${n}`).find(isLost)!;
+  }
+
+  /** Sends the next overview now. */
+  advance(): void {
+    const overview = this.cluster.next();
+    for (const stream of this.#streams.keys()) stream.enqueue(eventOf("overview", overview));
+  }
+
+  /** Ends all streams, and closes the port. */
+  async stop(): Promise<void> {
+    const stopped = this.#server.shutdown();
+    for (const [stream, timer] of this.#streams) {
+      clearInterval(timer);
+      stream.close();
+    }
+    this.#streams.clear();
+    await stopped;
+  }
+
+  /** Opens the port again after {@link FakeDashboardServer.stop}. Like a real node, it has forgotten its history. */
+  restart(): void {
+    this.cluster.past.samples.length = 0;
+    this.cluster.past.news.length = 0;
+    this.#server = this.#listen(this.#server.addr.port);
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+
+  #listen(port: number): Deno.HttpServer<Deno.NetAddr> {
+    return Deno.serve(
+      { port, hostname: "127.0.0.1", onListen: () => {} },
+      (request) => this.#answer(request),
+    );
   }
 
   async #answer(request: Request): Promise<Response> {
@@ -85,6 +125,13 @@ export class FakeDashboardServer implements AsyncDisposable {
     }
     if (what === "keys") return await this.#value(request, item);
     if (what === "slow-requests") return Response.json(fakeTraces(this.cluster));
+    if (what === "slowest") {
+      const silent = this.cluster.ring.members.filter(({ id }) => this.cluster.isDown(id));
+      return Response.json({
+        silent: silent.map(({ address }) => address),
+        requests: fakeTraces(this.cluster),
+      });
+    }
     if (what === "members" && request.method === "GET") {
       return this.#preview(item, new URLSearchParams(query));
     }
@@ -92,21 +139,18 @@ export class FakeDashboardServer implements AsyncDisposable {
   }
 
   #follow(): Response {
-    const encoder = new TextEncoder();
-    let timer: ReturnType<typeof setInterval> | undefined;
+    let stream: ReadableStreamDefaultController<Uint8Array>;
     const body = new ReadableStream<Uint8Array>({
       start: (controller) => {
-        const send = (event: string, data: unknown) =>
-          controller.enqueue(encoder.encode(`event: ${event}\ndata: ${JSON.stringify(data)}\n\n`));
-        const next = () => send("overview", this.cluster.next());
-        send("past", this.cluster.past);
+        stream = controller;
+        const next = () => stream.enqueue(eventOf("overview", this.cluster.next()));
+        stream.enqueue(eventOf("past", this.cluster.past));
         next();
-        timer = setInterval(next, EVERY_MS);
-        this.streams++;
+        this.#streams.set(stream, setInterval(next, EVERY_MS));
       },
       cancel: () => {
-        this.streams--;
-        clearInterval(timer);
+        clearInterval(this.#streams.get(stream));
+        this.#streams.delete(stream);
       },
     });
     return new Response(body, { headers: { "content-type": "text/event-stream" } });
@@ -174,11 +218,15 @@ export class FakeDashboardServer implements AsyncDisposable {
   }
 }
 
+function eventOf(name: string, data: unknown): Uint8Array {
+  return encodeUtf8(event(name, data));
+}
+
 /** Two slow requests. The clock of the second member is a little ahead. */
 function fakeTraces({ asked, ring }: FakeCluster): readonly (readonly Span[])[] {
   const other = ring.members.find(({ id }) => id !== asked.id) ?? asked;
   const begunMs = Date.now() - 61_000;
-  return [23.4, 11.2].map((comparedMs, request) => {
+  return [11.2, 23.4].map((comparedMs, request) => {
     const span = (
       number: number,
       parent: number | null,

@@ -3,7 +3,7 @@
  * charts, key browser and keyboard access. Skipped if Chromium is not installed.
  */
 
-import { type Browser, chromium, type Page } from "playwright-core";
+import type { Page } from "playwright-core";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { readCollection } from "../../../storage/collections/readable.ts";
 import { Client, Node } from "../../../mod.ts";
@@ -11,80 +11,19 @@ import { SCENES } from "../../../net/http/page/testing/fake_cluster.ts";
 import { keyText } from "../../../net/http/page/words.js";
 import { percentDecode } from "../../../net/http/parameters.ts";
 import { IS_DAY } from "../../day.ts";
-import { CHROMIUM } from "../helpers/chromium.ts";
+import {
+  find,
+  focusOf,
+  LAPTOP,
+  open,
+  PHONE,
+  setHidden,
+  TABLET,
+  test,
+  WIDE_LAPTOP,
+} from "../helpers/dashboard_browser.ts";
 import { freePorts, Scratch, ServerProcess, until } from "../helpers/harness.ts";
 import { FakeDashboardServer } from "../helpers/fake_dashboard_server.ts";
-
-const LAPTOP = { width: 1280, height: 800 };
-const WIDE_LAPTOP = { width: 1366, height: 850 };
-const TABLET = { width: 1024, height: 768 };
-const PHONE = { width: 390, height: 844 };
-
-/** A page in a browser, which also collects every error. */
-interface Shown extends AsyncDisposable {
-  readonly page: Page;
-  /** Errors of scripts, and everything that the content security policy has refused. */
-  readonly errors: readonly string[];
-}
-
-let browser: Browser | undefined;
-
-async function open(url: string, options: Parameters<Browser["newContext"]>[0] = {}): Promise<Shown> {
-  // The sandbox of Chromium does not work for root, and these pages are our own.
-  browser ??= await chromium.launch({ executablePath: CHROMIUM!, args: ["--no-sandbox", "--disable-gpu"] });
-  const context = await browser.newContext({ viewport: LAPTOP, ...options });
-  const page = await context.newPage();
-  const errors: string[] = [];
-  page.on("pageerror", (error) => errors.push(String(error)));
-  page.on("console", (message) => {
-    if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) {
-      errors.push(message.text());
-    }
-  });
-  page.on("dialog", (dialog) => errors.push(`a dialog: ${dialog.message()}`));
-  await load(page, url, errors);
-  return { page, errors, [Symbol.asyncDispose]: () => context.close() };
-}
-
-/**
- * Load the dashboard, and wait until it has drawn the ring. Another test may create a network interface meanwhile. Then
- * Chromium aborts all requests, and the page has to be loaded again.
- */
-async function load(page: Page, url: string, errors: string[], tries = 5): Promise<void> {
-  let isAborted = false;
-  page.on("requestfailed", (request) => {
-    isAborted ||= request.failure()?.errorText === "net::ERR_NETWORK_CHANGED";
-  });
-  try {
-    await page.goto("about:blank");
-    errors.length = 0;
-    await page.goto(url);
-    await page.locator(".ring svg").waitFor({ timeout: 15_000 });
-  } catch (error) {
-    if (!isAborted || tries === 1) throw error;
-  }
-  // The ring appears even if a style sheet or the library for charts was aborted.
-  if (isAborted && tries > 1) await load(page, url, errors, tries - 1);
-}
-
-function test(title: string, task: () => Promise<void>): void {
-  // The browser stays open for the next test, and playwright keeps its timers.
-  Deno.test({
-    name: title,
-    ignore: CHROMIUM === undefined,
-    sanitizeOps: false,
-    sanitizeResources: false,
-    fn: task,
-  });
-}
-
-Deno.test.afterAll(() => browser?.close());
-
-async function find(page: Page, key: string): Promise<void> {
-  await page.getByRole("search").getByRole("combobox").fill(key);
-  await page.getByRole("search").getByRole("button").click();
-  await page.locator(".replicas li").first().waitFor();
-}
 
 /** How many of these elements are wholly within the window. */
 async function inSight(page: Page, selector: string): Promise<number> {
@@ -222,9 +161,9 @@ test("dashboard: concurrent values of a key stand side by side, and a button kee
   server.values.set("long", [long, long, long, long]);
   await find(page, "long");
   assertEquals(await inSight(page, ".values button"), 4);
-  await page.getByRole("search").getByRole("combobox").fill("");
-  await until("a suggestion", async () => await page.locator('option[value="cart:1042"]').count() === 1);
-  await find(page, "cart:1042");
+  await page.getByRole("search").locator("input").fill("");
+  await page.getByRole("button", { name: "List keys" }).click();
+  await page.getByRole("button", { name: "cart:1042" }).click();
   await page.getByText("two chairs").waitFor();
   const boxes = await Promise.all(
     (await page.locator(".values figure").all()).map((locator) => locator.boundingBox()),
@@ -323,8 +262,7 @@ test("dashboard: everything can be reached and used with the keyboard", async ()
   await using server = new FakeDashboardServer(SCENES.healthy);
   await using shown = await open(server.url);
   const { page, errors } = shown;
-  const focus = () =>
-    page.evaluate<string>("document.activeElement.ariaLabel ?? document.activeElement.textContent");
+  const focus = () => focusOf(page);
   const press = async (wanted: string) => {
     for (let times = 0; times < 40 && !(await focus()).startsWith(wanted); times++) {
       await page.keyboard.press("Tab");
@@ -354,11 +292,7 @@ test("dashboard: everything can be reached and used with the keyboard", async ()
 test("dashboard: a page that nobody sees does not keep its connection", async () => {
   await using server = new FakeDashboardServer(SCENES.healthy);
   await using shown = await open(server.url);
-  const hide = (isHidden: boolean) =>
-    shown.page.evaluate(`
-      Object.defineProperty(document, "hidden", { value: ${isHidden}, configurable: true });
-      document.dispatchEvent(new Event("visibilitychange"));
-    `);
+  const hide = (isHidden: boolean) => setHidden(shown.page, isHidden);
   await until("a stream", () => server.streams === 1);
   await hide(true);
   await until("no stream", () => server.streams === 0);
@@ -430,7 +364,7 @@ if (!IS_DAY) {
       await first.kill();
       const lost = page.locator(".lost");
       await until("the loss of its node", async () => /has not responded since/.test(await lost.innerText()));
-      await lost.getByRole("link", { name: `127.0.0.1:${ports[1]}` }).click();
+      await health.getByRole("link", { name: `127.0.0.1:${ports[1]}` }).click();
       await until("the same page of another node", async () => /is down/.test(await health.innerText()));
       assertEquals(page.url(), `http://127.0.0.1:${http[1]}/`);
     } finally {

@@ -106,7 +106,7 @@ Deno.test({
       const links = [page, ...scripts].flatMap(({ text }) => [...text.matchAll(/(?:src|href)="([^"]+)"/g)]);
       assert(links.length > 5, page.text);
       for (const [, link] of links) assertEquals((await ask(new URL(link!, root))).status, 200, link);
-      const [, api] = /fetch\(`(.*?)\$/.exec(scripts[1]!.text)!;
+      const [, api] = /fetch\(urlOf\(`(.*?)\$/.exec(scripts[1]!.text)!;
       const put = async (from: string) =>
         (await ask(new URL(`${api}keys/?key=a`, root), {
           method: "PUT",
@@ -114,7 +114,7 @@ Deno.test({
           headers: { origin: from },
         })).status;
       assertEquals([await put(origin), await put("http://evil.example")], [204, 403]);
-      const [, stream] = /EventSource\("(.*?)"/.exec(scripts[1]!.text)!;
+      const [, stream] = /EventSource\(urlOf\("(.*?)"/.exec(scripts[1]!.text)!;
       // If nginx buffered the stream, it would deliver the first events only together with many later ones.
       const events = (await fetch(new URL(stream!, root))).body!.pipeThrough(new TextDecoderStream())
         .getReader();

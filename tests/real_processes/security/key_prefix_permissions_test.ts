@@ -95,7 +95,7 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
 
 Deno.test("limited users: they cannot see the traces of requests, which concern the keys of others", async () => {
   await using node = await shopNode();
-  assertEquals((await node.get("/v1/slow-requests")).status, 403);
+  for (const path of ["/v1/slow-requests", "/v1/slowest"]) assertEquals((await node.get(path)).status, 403);
   await assertRejects(() => node.shop.admin("trace", { id: "0".repeat(32) }), Error, "forbidden");
 });
 
