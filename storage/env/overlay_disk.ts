@@ -141,9 +141,8 @@ class OverlayFile implements DiskFile {
     return this.below?.hasBadPage?.(start, end) ?? false;
   }
 
-  write(bytes: Uint8Array, position: number): number {
+  write(bytes: Uint8Array, position: number): void {
     this.#edit().write(position, bytes);
-    return bytes.length;
   }
 
   truncate(sizeBytes: number): void {

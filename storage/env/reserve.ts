@@ -345,18 +345,19 @@ export class Reserve {
 
   /** Make a file longer, as far as the disk has space. Returns its new length. */
   #write(path: string, from: number, to: number): number {
-    let end = from;
     try {
       using file = this.environment.disk.open(path, { write: true, create: true });
-      while (end < to) {
-        const count = file.write(SLICE.subarray(0, Math.min(to - end, SLICE.length)), end);
-        if (count === 0) break;
-        end += count;
+      try {
+        for (let at = from; at < to; at += SLICE.length) file.write(SLICE.subarray(0, to - at), at);
+        return to;
+      } catch (error) {
+        if (!(error instanceof DiskError)) throw error;
+        return file.size(); // the failed write has taken the space that was left
       }
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
+      return from;
     }
-    return end;
   }
 
   #cut(sizeBytes: number): number {
@@ -387,31 +388,35 @@ export class Reserve {
  * this space. So a store can use it for its own files, but not for a backup.
  */
 export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
-  /** Runs the disk operation `change`, which needs at most `sizeBytes`. On a full disk, frees space and retries. */
-  const attempt = <T>(path: string, sizeBytes: number, change: () => T): T => {
-    for (let neededBytes = Math.max(sizeBytes, BLOCK_BYTES);; neededBytes *= 2) {
+  /** Runs the disk operation `change`. On a full disk, frees at least the bytes that `measureLack` returns, and retries. */
+  const attempt = <T>(path: string, change: () => T, measureLack = (): number => 0): T => {
+    for (let neededBytes = 0;; neededBytes *= 2) {
       try {
         return change();
       } catch (error) {
         const isFull = error instanceof DiskError && error.code === "no-space";
-        if (!isFull || !path.startsWith(prefix) || !reserve.onFull(neededBytes)) throw error;
+        if (!isFull || !path.startsWith(prefix)) throw error;
+        neededBytes ||= Math.max(measureLack(), BLOCK_BYTES);
+        if (!reserve.onFull(neededBytes)) throw error;
       }
     }
   };
   const reserveFile = (file: DiskFile): DiskFile =>
     fileWith(file, {
-      write: (bytes, position) => attempt(file.path, bytes.length, () => file.write(bytes, position)),
-      truncate: (sizeBytes) => attempt(file.path, sizeBytes, () => file.truncate(sizeBytes)),
+      write(bytes, position) {
+        // A failed write has stored the part that fitted, and the retry overwrites that part in place.
+        const measureLack = (): number => position + bytes.length - Math.max(position, file.size());
+        attempt(file.path, () => file.write(bytes, position), measureLack);
+      },
+      truncate: (sizeBytes) => attempt(file.path, () => file.truncate(sizeBytes), () => sizeBytes),
     });
   return diskWith(disk, {
     open: (path, options = {}) =>
-      options.write
-        ? reserveFile(attempt(path, 0, () => disk.open(path, options)))
-        : disk.open(path, options),
-    link: (from, to) => attempt(to, 0, () => disk.link(from, to)),
-    makeDirectory: (path) => attempt(path, 0, () => disk.makeDirectory(path)),
+      options.write ? reserveFile(attempt(path, () => disk.open(path, options))) : disk.open(path, options),
+    link: (from, to) => attempt(to, () => disk.link(from, to)),
+    makeDirectory: (path) => attempt(path, () => disk.makeDirectory(path)),
     rename(from, to) {
-      attempt(to, 0, () => disk.rename(from, to));
+      attempt(to, () => disk.rename(from, to));
       reserve.refill();
     },
     async removeInBackground(path) {

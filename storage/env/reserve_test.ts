@@ -42,16 +42,14 @@ function diskOf(reserve: Reserve, { disk }: { readonly disk: Disk }): Disk {
 
 /** Write this many bytes to a file. Returns how many of them there was space for. */
 function write(disk: Disk, path: string, sizeBytes: number): number {
-  const file = disk.open(path, { write: true, create: true });
-  const bytes = new Uint8Array(sizeBytes);
-  let done = 0;
+  using file = disk.open(path, { write: true, create: true });
   try {
-    while (done < sizeBytes) done += file.write(bytes.subarray(done), done);
+    file.write(new Uint8Array(sizeBytes), 0);
+    return sizeBytes;
   } catch (error) {
     assert(error instanceof DiskError && error.code === "no-space");
+    return file.size();
   }
-  file.close();
-  return done;
 }
 
 Deno.test("reserve: disk space is reserved in chunks, and a restarted node keeps the existing reserve instead of adding another", async () => {
@@ -163,6 +161,32 @@ async function madeReserve(sizeBytes: number) {
   await made.simulation.runFor(100);
   return { ...made, reserve };
 }
+
+Deno.test("reserve: a refill counts the space that its failed write has taken, and can free it again", async () => {
+  const { reserve, room, environment } = await madeReserve(2 * MIB);
+  room(0);
+  const disk = diskOf(reserve, environment);
+  assertEquals([write(disk, "data/all", 2 * MIB), reserve.keptBytes], [2 * MIB, 0]);
+  room(600 * KIB);
+  reserve.refill();
+  assertEquals([reserve.keptBytes, reserve.spareBytes], [600 * KIB, 600 * KIB]);
+  assertEquals(write(disk, "data/deletes.seg", 500 * KIB), 500 * KIB);
+});
+
+Deno.test("reserve: a write that fits in part takes only the rest of its space from the reserve", async () => {
+  const { reserve, room, environment } = await madeReserve(MIB);
+  room(600 * KIB);
+  assertEquals(write(diskOf(reserve, environment), "data/table", 700 * KIB), 700 * KIB);
+  assertEquals(reserve.keptBytes, MIB - 100 * KIB);
+});
+
+Deno.test("reserve: a new reserve file whose first chunk does not fit gives the last free space back", async () => {
+  const { simulation, environment, room } = largeMachine();
+  room(600 * KIB);
+  new Reserve(environment, "data", 3 * MIB).keep(environment.clock);
+  await simulation.runFor(100);
+  assertEquals([environment.disk.list("data"), environment.disk.space("data")!.freeBytes], [[], 600 * KIB]);
+});
 
 Deno.test("reserve: values that are admitted at the same time must fit beside the reserve together", async () => {
   const { reserve, room } = await madeReserve(MIB);

@@ -223,7 +223,7 @@ Deno.test("journal: after reopening, all records are complete and in order, also
   await fc.assert(property, { numRuns: 50 });
 });
 
-Deno.test("FAULTS 36: if the disk accepts only a part of a write, the journal writes the rest afterwards", async () => {
+Deno.test("FAULTS 36: if the disk accepts each write in several parts, the journal has all records after a crash", async () => {
   const world = simulatedWorld(5);
   const { journal } = await open(world);
   world.faults.shortWriteRate = 0.9;

@@ -94,13 +94,14 @@ conforms(
 conforms("disk: a file can be read and written at any position", ({ environment: { disk }, root }) => {
   using file = disk.open(`${root}/f`, WRITE);
   assertEquals(file.path, `${root}/f`);
-  assertEquals(file.write(Uint8Array.of(1, 2, 3), 2), 3);
+  file.write(Uint8Array.of(1, 2, 3), 2);
   assertEquals(contents(file), [0, 0, 1, 2, 3]);
   const into = new Uint8Array(4);
   assertEquals(file.read(into, 3), 2);
   assertEquals([...into], [2, 3, 0, 0]);
   assertEquals(file.read(into, 9), 0);
-  assertEquals(file.write(new Uint8Array(0), 9), 0);
+  file.write(new Uint8Array(0), 9);
+  assertEquals(file.size(), 5);
   file.truncate(3);
   file.truncate(5);
   assertEquals(contents(file), [0, 0, 1, 0, 0]);

@@ -29,9 +29,9 @@ export class DiskFaults {
    * reads bypass the cache and can still fail.
    */
   cachedShare = 0;
-  /** The probability that a write fails with `io` and writes nothing. */
+  /** The probability that a system call of a write fails with `io`, and writes nothing more. */
   writeErrorRate = 0;
-  /** The probability that a write stores only the first part of its bytes. */
+  /** The probability that a write needs another system call for a part of its bytes. That call may fail. */
   shortWriteRate = 0;
   /** The probability that a sync fails. A failed sync loses some unsynced data, but reads return it until a crash. */
   syncErrorRate = 0;
@@ -47,8 +47,8 @@ export class DiskFaults {
    */
   exhaustedRate = 0;
   /**
-   * Limits the total size of this node's files. Near the limit writes are short, and at the limit they fail
-   * with `no-space`.
+   * Limits the total size of this node's files. A write that exceeds the limit stores the part that fits, and then
+   * fails with `no-space`.
    */
   capacityBytes: number = Infinity;
   /** Whether every change fails with `read-only`. */

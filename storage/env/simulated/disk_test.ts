@@ -314,15 +314,16 @@ Deno.test("simulated disk: reads and writes that fail throw `io` and change noth
   assertEquals(hardware.checksum(), before);
 });
 
-Deno.test("simulated disk: a full disk accepts only a part of a write, but files can be overwritten", async () => {
+Deno.test("simulated disk: a write that fills the disk stores a part and fails, but files can be overwritten", async () => {
   const { file, disk, hardware } = await machine({ capacityBytes: 1100.7 });
-  assertEquals(file.write(new Uint8Array(300), 900), 200);
+  assertEquals([code(() => file.write(new Uint8Array(300), 900)), file.size()], ["no-space", 1100]);
   assertEquals(code(() => file.write(new Uint8Array(300), 1100)), "no-space");
   assertEquals(code(() => file.truncate(2000)), "no-space");
   assertEquals(code(() => disk.open("g", WRITE).write(new Uint8Array(1), 0)), "no-space");
-  assertEquals(file.write(new Uint8Array(300), 0), 300);
+  file.write(new Uint8Array(300), 0);
   hardware.faults.capacityBytes = Infinity;
-  assertEquals(file.write(new Uint8Array(300), 1100), 300);
+  file.write(new Uint8Array(300), 1100);
+  assertEquals(file.size(), 1400);
 });
 
 Deno.test("simulated disk: the nodes of a host share its space, also after the faults are healed", () => {
@@ -332,16 +333,18 @@ Deno.test("simulated disk: the nodes of a host share its space, also after the f
   const write = (node: string, path: string) => diskOf(node).open(path, WRITE).write(new Uint8Array(600), 0);
   world.disk("a1").volume.sizeBytes = 1000;
   world.heal();
-  assertEquals(write("a1", "f"), 600);
+  write("a1", "f");
   assertEquals(diskOf("a2").space("."), { freeBytes: 400, totalBytes: 1000 });
-  assertEquals([write("a2", "f"), write("b", "f")], [400, 600]);
+  assertEquals(code(() => write("a2", "f")), "no-space");
+  write("b", "f");
+  assertEquals(["a1", "a2", "b"].map((node) => diskOf(node).open("f").size()), [600, 400, 600]);
   assertEquals(code(() => write("a1", "g")), "no-space");
   world.killNode("a2");
   assertEquals(code(() => write("a1", "g")), "no-space");
   world.disk("a2").wipe();
   assertEquals(diskOf("a1").space("."), { freeBytes: 400, totalBytes: 1000 });
   world.disk("a1").faults.capacityBytes = 700;
-  assertEquals(write("a1", "g"), 100);
+  assertEquals([code(() => write("a1", "g")), diskOf("a1").open("g").size()], ["no-space", 100]);
 });
 
 Deno.test("simulated disk: a read-only disk refuses every change", async () => {
@@ -374,7 +377,7 @@ Deno.test("simulated disk: flipped bits, misdirected reads and misdirected write
   assertNotEquals(chunk, clean.subarray(0, 10));
   hardware.faults.misdirectedReadRate = 0;
   hardware.faults.misdirectedWriteRate = 1;
-  assertEquals(file.write(new Uint8Array(10).fill(255), 0), 10);
+  file.write(new Uint8Array(10).fill(255), 0);
   file.read(into, 0);
   assertEquals(into.subarray(0, 5), clean.subarray(0, 5));
   assertNotEquals(into, clean);

@@ -228,7 +228,13 @@ class ProcessFile implements DiskFile {
     return length;
   }
 
-  write(bytes: Uint8Array, position: number): number {
+  /** Like Deno, continues after a short write until all bytes are written or one of the system calls fails. */
+  write(bytes: Uint8Array, position: number): void {
+    for (let done = 0; done < bytes.length;) done += this.#writeOnce(bytes.subarray(done), position + done);
+  }
+
+  /** One system call. Returns how many bytes it has written. */
+  #writeOnce(bytes: Uint8Array, position: number): number {
     this.#beginChange("write");
     const { faults, random, events } = this.parts;
     if (events.occurs("write-error", random, faults.writeErrorRate)) {
@@ -236,9 +242,7 @@ class ProcessFile implements DiskFile {
     }
     const length = Math.min(bytes.length, this.#room(position, bytes.length));
     if (length < bytes.length) events.inject("no-space");
-    if (length === 0 && bytes.length > 0) {
-      throw new DiskError("no-space", this.path, "no space left on device");
-    }
+    if (length === 0) throw new DiskError("no-space", this.path, "no space left on device");
     let written = length;
     if (length > 1 && events.occurs("short-write", random, faults.shortWriteRate)) {
       written = 1 + random.integer(length - 1);
