@@ -161,6 +161,23 @@ for (
   });
 }
 
+Deno.test("db.ts keeps its node and client if it is evaluated again, as Vite does after an edit", async () => {
+  await using project = new Project();
+  // Another query string makes Deno evaluate the module again in the same process.
+  Deno.writeTextFileSync(
+    `${project.folder}/main.ts`,
+    `const first = await import("./db.ts?t=1");
+    await first.client.increment("visits");
+    const { client } = await import("./db.ts?t=2");
+    console.log(client === first.client ? "one client" : "two clients");
+    ${MAIN.replace(/^import .*/, "")}`,
+  );
+  const app = await project.start();
+  assertEquals(await project.visit(), 2);
+  await stop(app, "SIGINT");
+  assertEquals([app.out, logOf(app)], [["one client"], []]);
+});
+
 Deno.test("an embedded node logs warnings to standard error, unless it has another level or LogTape", async () => {
   await using project = new Project();
   const logWith = async (options: string, more = "") => {
@@ -256,7 +273,7 @@ Deno.test("an embedded node is restored from a backup, grows to three servers, a
   assertEquals(await Promise.all(keys.map(async (key) => (await client.get(key)).text())), keys);
   const app = await project.start(
     DB.replace(/^import \{ Node .*\n/m, "").replace(
-      /(^.*\bnode\b.*\n){3}/m,
+      /^async function connect[^]*?^\}\n/m,
       withPorts(blockWith("JSON.parse")),
     ),
   );
