@@ -11,7 +11,7 @@ export const LICENCES: Readonly<Record<string, string>> = {
   "@std": "MIT",
   "@exodus/bytes@1.16.0": "MIT",
   "@ioredis/commands@2.4.0": "MIT",
-  "@logtape/logtape@1.3.11": "MIT",
+  "@logtape/logtape@2.4.3": "MIT",
   "@noble/hashes@2.5.1": "MIT",
   "@peculiar/asn1-cms@2.11.1": "MIT",
   "@peculiar/asn1-csr@2.11.1": "MIT",

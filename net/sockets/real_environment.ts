@@ -8,7 +8,6 @@ import { RealNetwork } from "./network.ts";
 import { RealRandom } from "../../storage/env/real/random.ts";
 
 export type { LogFormat, LogLevel };
-export { logToStderr };
 export {
   absolutePath,
   machineMemoryBytes,
@@ -22,12 +21,9 @@ export interface RealOptions {
   readonly node: string;
   /** The lowest level of the lines that the node logs. Default `info`. */
   readonly logLevel?: LogLevel;
-  /**
-   * Write the log of this process to standard error in this format (see {@link logToStderr}). If absent, the
-   * LogTape configuration of the application decides where the log goes.
-   */
+  /** Write the whole log of this process to standard error in this format (see {@link logToStderr}). */
   readonly logFormat?: LogFormat;
-  /** The lowest level of the lines that go to standard error while LogTape is not configured. Default `silent`. */
+  /** Without `logFormat`, the lowest level of the lines that go to standard error. Default `silent`. */
   readonly stderrLevel?: LogLevel;
 }
 

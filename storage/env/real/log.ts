@@ -1,13 +1,15 @@
 /**
- * Writes the log with LogTape.
+ * Writes the log to LogTape if the application handles it there, and otherwise to standard error.
  *
- * LogTape has one configuration for the process, but a process may run several nodes, each with a log level of its own.
- * So a {@link realLog} drops the lines below the level of its node, and gives all other lines to the logger
- * `["denamo", node]`. The application configures LogTape, and so decides where the lines go; the CLI does this with
- * {@link logToStderr}. Until then, an embedded node bypasses LogTape, which can be configured only once.
+ * A process may run several nodes, each with a log level of its own. So a {@link realLog} drops the lines below the
+ * level of its node, and gives all other lines to the logger `["denamo", node]`.
+ *
+ * LogTape's configuration belongs to the application, and this module never changes it. Nor does it ask `getConfig`:
+ * all copies of LogTape in a process share one tree of loggers, but each copy knows only its own configuration. The
+ * copy that is loaded first provides the loggers for all, so an outdated version here would break the application's.
  */
 
-import { configureSync, getConfig, getLogger, type LogRecord } from "@logtape/logtape";
+import { getLogger, type Logger, type LogRecord, type Sink } from "@logtape/logtape";
 import { createLog, showable } from "../create_log.ts";
 import type { Log } from "../environment.ts";
 import { standardError } from "./output.ts";
@@ -20,9 +22,13 @@ export type LogFormat = "text" | "json";
 
 const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3, silent: 4 };
 
+/** Takes the lines of all nodes that the application does not handle, once {@link logToStderr} has been called. */
+let stderrSink: Sink | null = null;
+
 /**
  * Create the log of one node. It drops lines below `level`, but keeps security events (lines with an `audit`
- * field) unless `level` is `silent`. While LogTape is not configured, lines from `stderrLevel` up go to standard error.
+ * field) unless `level` is `silent`. Unless the application handles the log, lines from `stderrLevel` up go to standard
+ * error, or all lines after {@link logToStderr}.
  */
 export function realLog(node: string, level: LogLevel, stderrLevel: LogLevel = "silent"): Log {
   return createLog((lineLevel, message, fields) => {
@@ -36,10 +42,21 @@ export function realLog(node: string, level: LogLevel, stderrLevel: LogLevel = "
       timestamp: Date.now(),
       properties: fields,
     };
-    // Call emit(), because info() would treat braces in the message as placeholders.
-    getLogger(record.category).emit(record);
-    if (RANK[lineLevel] >= RANK[stderrLevel] && getConfig() === null) standardError.write(textLine(record));
+    const logger = getLogger(record.category);
+    logger.emit(record); // info() would treat braces in the message as placeholders
+    if (hasSink(logger)) return;
+    if (stderrSink !== null) stderrSink(record);
+    else if (RANK[lineLevel] >= RANK[stderrLevel]) standardError.write(textLine(record));
   });
+}
+
+/**
+ * Whether the application has given this logger or one of its ancestors a sink. Its levels and filters then decide
+ * about each line. `sinks` is not public, but the loggers of LogTape 1 have no `isEnabledFor`.
+ */
+function hasSink(logger: (Logger & { readonly sinks?: readonly Sink[] }) | null): boolean {
+  if (logger === null) return false;
+  return Boolean(logger.sinks?.length) || hasSink(logger.parent);
 }
 
 /** Encode a value as JSON with all control characters escaped, so that a log line cannot control the terminal. */
@@ -98,25 +115,17 @@ function droppedLines(record: LogRecord, count: number): LogRecord {
 }
 
 /**
- * Write the log of all nodes in this process to standard error, unless LogTape is already configured. If `write`
+ * Write the log of all nodes in this process to standard error, unless the application handles it. If `write`
  * returns false, the line is dropped, and a later line says how many were dropped.
  */
 export function logToStderr(
   format: LogFormat,
   write: (line: string) => boolean = (line) => standardError.write(line),
 ): void {
-  if (getConfig() !== null) return;
   const show = format === "json" ? jsonLine : textLine;
   let dropped = 0;
-  const lines = (record: LogRecord) => {
+  stderrSink = (record: LogRecord): void => {
     if (dropped > 0 && write(show(droppedLines(record, dropped)))) dropped = 0;
     if (dropped > 0 || !write(show(record))) dropped++;
   };
-  configureSync({
-    sinks: { lines },
-    loggers: [
-      { category: ["denamo"], sinks: ["lines"], lowestLevel: "debug" },
-      { category: ["logtape", "meta"], sinks: ["lines"], lowestLevel: "warning" },
-    ],
-  });
 }

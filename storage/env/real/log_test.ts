@@ -1,17 +1,12 @@
-import { getConfig, resetSync } from "@logtape/logtape";
+import { configureSync, getConfig, type LoggerConfig, resetSync } from "@logtape/logtape";
 import { assert, assertEquals, assertMatch } from "../../util/testing/assert.ts";
 import { logToStderr, realLog } from "./log.ts";
 
-/** Run `task` without a LogTape configuration of the application, and return the lines that it logs. */
+/** Run `task`, and return the lines that it logs to standard error. */
 function linesOf(format: "text" | "json", task: () => void): string[] {
   const lines: string[] = [];
-  assertEquals(getConfig(), null);
-  try {
-    logToStderr(format, (line) => lines.push(line) > 0);
-    task();
-  } finally {
-    resetSync();
-  }
+  logToStderr(format, (line) => lines.push(line) > 0);
+  task();
   return lines;
 }
 
@@ -88,10 +83,30 @@ Deno.test("log: each node of a process has its own log level", () => {
   assertEquals(said, "loudd loudi loudw loude calme");
 });
 
-Deno.test("log: logToStderr() does not change the application's own LogTape configuration", () => {
-  linesOf("text", () => {
-    const before = getConfig();
-    logToStderr("json");
-    assertEquals(getConfig(), before);
-  });
+Deno.test("log: a line goes to standard error unless the application has a sink for the node's category", () => {
+  const cases: [logger: LoggerConfig<"app", never>, toApp: string[], toStderr: string[]][] = [
+    [{ category: "shop", sinks: ["app"] }, [], ["w", "e"]],
+    [{ category: ["denamo", "other node"], sinks: ["app"] }, [], ["w", "e"]],
+    [{ category: "denamo", sinks: ["app"] }, ["w", "e"], []],
+    [{ category: [], sinks: ["app"], lowestLevel: "warning" }, ["w", "e"], []],
+    [{ category: "denamo", sinks: ["app"], lowestLevel: "error" }, ["e"], []],
+  ];
+  for (const [logger, toApp, toStderr] of cases) {
+    const handled: unknown[] = [];
+    configureSync({
+      sinks: { app: ({ message }) => handled.push(...message) },
+      loggers: [logger, { category: ["logtape", "meta"], lowestLevel: "error" }],
+    });
+    try {
+      const before = getConfig();
+      const lines = linesOf("json", () => {
+        realLog("n1", "info").warn("w");
+        realLog("n1", "info").error("e");
+      });
+      assertEquals([handled, lines.map((line) => JSON.parse(line).message)], [toApp, toStderr]);
+      assert(getConfig() === before);
+    } finally {
+      resetSync();
+    }
+  }
 });
