@@ -4,19 +4,11 @@ import { Buffer } from "node:buffer";
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
-import {
-  command,
-  CommandError,
-  type Context,
-  EXIT,
-  JSON_FLAG,
-  reasonOf,
-  show,
-  WHERE,
-} from "../common/command.ts";
+import { command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { type ExportedName, type ExportFormat, type FormattedKey, JSON_LINES } from "../common/exported.ts";
 import { booleanFlag, optional, withDefault } from "../common/flags.ts";
-import { importLine, parseLine } from "../common/import_line.ts";
+import { type InputLine, openInput } from "../common/import_input.ts";
+import { lineImporter } from "../common/import_line.ts";
 import { inOrder } from "../common/in_order.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
@@ -160,6 +152,7 @@ export const importKeys = command({
     "FILE comes from denamo export; - reads standard input. Existing keys are overwritten with the values in the\n" +
     "file, other keys are left unchanged, and expired values are skipped. If the import stops early, it prints the\n" +
     "--skip value to resume with. You can also start over, because importing a line twice is harmless.\n" +
+    "A file is checked first, and nothing is written if a line is invalid. The last line of a key wins.\n" +
     "A lock is written only if that raises its fencing token, and never while a client holds it.\n" +
     "--from copies a Redis server with its types, databases and TTLs; a URL that ends with /2 copies only database\n" +
     "2. Keys that cannot be copied are listed on standard error, and the exit code is then 8. It is also 8 if\n" +
@@ -191,7 +184,9 @@ export const importKeys = command({
       return await (await import("./redis_import.ts")).importFromRedis(from, flags, context);
     }
     const { terminal } = context;
-    const lines = await openChecked(context, path!, skip);
+    const environment = await context.environment();
+    const options = { skip, ifAbsent: flags["if-absent"], beganMs: environment.clock.wall() };
+    const input = await openInput(terminal, path!, options);
     await using client = await connectTo(flags, context);
     const progress = new Progress(terminal);
     const sum = { lines: skip, keys: 0, values: 0, expired: 0 }; // `lines` includes the skipped lines
@@ -201,14 +196,21 @@ export const importKeys = command({
       if (isStopped) terminal.exit(EXIT.failed); // a second signal ends the process at once
       isStopped = true;
     });
-    const environment = await context.environment();
-    const write = (line: readonly [number, string]) =>
-      importLine(client, environment, line, flags["if-absent"]);
-    const weightOf = ([, text]: readonly [number, string]) => requestsFor(text);
+    // An invalid line ends the input like a signal does, so that the lines before it are completed and counted.
+    let inputError: unknown = null;
+    async function* linesToWrite(): AsyncGenerator<InputLine, void> {
+      try {
+        for await (const line of input) {
+          if (isStopped) return;
+          yield line;
+        }
+      } catch (error) {
+        inputError = error;
+      }
+    }
     try {
-      for await (
-        const written of inOrder(numbered(lines, skip, () => isStopped), MAX_AT_ONCE, write, weightOf)
-      ) {
+      const write = lineImporter(client, environment, options);
+      for await (const written of inOrder(linesToWrite(), MAX_AT_ONCE, write, requestsFor)) {
         sum.lines++;
         if (written.values > 0) sum.keys++;
         sum.values += written.values;
@@ -219,17 +221,15 @@ export const importKeys = command({
           progress.clear();
           terminal.err(`${JSON.stringify({ notCopied: written.notCopied })}\n`);
         }
-        progress.show(
-          lines.readBytes / (lines.sizeBytes ?? Infinity),
-          counted(sum.keys + unwritten.skipped, "key"),
-        );
+        progress.show(input.share, counted(sum.keys + unwritten.skipped, "key"));
       }
+      if (inputError !== null) throw inputError;
       if (isStopped) throw new CommandError("the import was stopped");
     } catch (error) {
       markPartial(error, sum.values > 0);
-      if (sum.lines > 0 && (error instanceof CommandError || isRequestFailure(error))) {
-        error.message += `; to resume, add --skip ${sum.lines}`;
-      }
+      const canResume = isRequestFailure(error) ||
+        (error instanceof CommandError && error.exitCode !== EXIT.usage);
+      if (canResume && sum.lines > 0) error.message += `; to resume, add --skip ${sum.lines}`;
       throw error;
     } finally {
       progress.clear();
@@ -264,38 +264,7 @@ function checkSource(path: string | undefined, from: string | undefined, skip: n
   if (path?.includes("://")) throw refuse("to import from a Redis server, write --from before its URL");
 }
 
-/** Opens the lines to import. Checks a whole file first, so that an invalid line leaves the cluster unchanged. */
-async function openChecked({ terminal }: Context, path: string, skip: number) {
-  const lines = terminal.readLines(path);
-  if (lines.sizeBytes === null) return lines;
-  const progress = new Progress(terminal);
-  try {
-    for await (const [number, text] of numbered(lines, skip, () => false)) {
-      if (text.trim() !== "") parseLine(number, text);
-      progress.show(lines.readBytes / lines.sizeBytes, "checking");
-    }
-  } catch (error) {
-    throw new CommandError(`${reasonOf(error)}; nothing was imported`);
-  } finally {
-    progress.clear();
-  }
-  return terminal.readLines(path);
-}
-
-/** Returns the lines after the first `skip` lines, each with its line number, until `isStopped` returns true. */
-async function* numbered(lines: AsyncIterable<string>, skip: number, isStopped: () => boolean) {
-  let number = 0;
-  try {
-    for await (const text of lines) {
-      if (isStopped()) return;
-      if (++number > skip) yield [number, text] as const;
-    }
-  } catch (error) {
-    throw new CommandError(`cannot read the input after line ${number}: ${reasonOf(error)}`);
-  }
-}
-
 /** Returns how many of the `MAX_AT_ONCE` concurrent request slots a key takes up, based on its size. */
-function requestsFor({ length }: FormattedKey["content"]): number {
+function requestsFor({ length }: { readonly length: number }): number {
   return Math.min(MAX_AT_ONCE, 1 + Math.floor(length / CHARACTERS_PER_REQUEST));
 }

@@ -3,19 +3,11 @@
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { CommandError, reasonOf } from "./command.ts";
-import { type ExportedKey, readLine } from "./exported.ts";
+import type { ExportedKey } from "./exported.ts";
+import { idOf, type ImportOptions, type InputLine, unexpired } from "./import_input.ts";
 import { importLock } from "./import_lock.ts";
 import { isRequestFailure, type NodeClient } from "./node_client.ts";
 import { REQUEST, withRetries } from "./with_retries.ts";
-
-export function parseLine(number: number, text: string): ExportedKey {
-  try {
-    return readLine(text);
-  } catch (error) {
-    throw new CommandError(`line ${number}: ${reasonOf(error)}`);
-  }
-}
 
 export interface LineResult {
   /** The numbers of written and of expired values. */
@@ -30,16 +22,39 @@ export interface LineResult {
   readonly notCopied?: object;
 }
 
-/** Import one line of an export file. */
-export async function importLine(
+/**
+ * Returns a function that imports one line. Its calls may overlap: a line waits for the previous line with the same key,
+ * because their writes would otherwise mix.
+ */
+export function lineImporter(
   client: NodeClient,
   environment: Environment,
-  [number, text]: readonly [number, string],
-  ifAbsent: boolean,
+  options: ImportOptions,
+): (line: InputLine) => Promise<LineResult> {
+  const inFlight = new Map<string, Promise<LineResult>>();
+  return async ({ number, content }) => {
+    if (content === null) return { values: 0, expired: 0 };
+    const id = idOf(content);
+    const write = (): Promise<LineResult> => importLine(client, environment, number, content, options);
+    const result = inFlight.get(id)?.then(write) ?? write();
+    inFlight.set(id, result);
+    try {
+      return await result;
+    } finally {
+      if (inFlight.get(id) === result) inFlight.delete(id);
+    }
+  };
+}
+
+async function importLine(
+  client: NodeClient,
+  environment: Environment,
+  number: number,
+  line: ExportedKey,
+  options: ImportOptions,
 ): Promise<LineResult> {
-  if (text.trim() === "") return { values: 0, expired: 0 };
-  const line = parseLine(number, text);
-  const { key, database = 0 } = line;
+  const { key, database } = line;
+  const { ifAbsent } = options;
   const notCopied = (reason: string) => ({ line: number, database, ...shownBytes("key", key), reason });
   const retried = <T>(write: () => Promise<T>) =>
     withRetries(environment, write).catch((error) => {
@@ -52,8 +67,7 @@ export async function importLine(
     if (outcome === "skipped") return { values: 0, expired: 0, isSkipped: true };
     return { values: 0, expired: 0, notCopied: notCopied(outcome.reason) };
   }
-  const nowMs = environment.clock.wall();
-  const live = line.values.filter(({ expiresMs }) => expiresMs === null || expiresMs > nowMs);
+  const live = unexpired(line, options);
   const expired = line.values.length - live.length;
   const values = live.filter(({ value }) => value !== null).length;
   // Skip leading deletes: a delete hides only the values listed before it, so they would have no effect.

@@ -1,37 +1,50 @@
 /** Text files that are too long to be kept in memory. */
 
 import { explainUnsupported } from "../../storage/env/real/file_errors.ts";
+import { TextFileDecoder } from "../../storage/util/text_file.ts";
 import { CommandError, reasonOf } from "./command.ts";
+import { describeFormat } from "./import_formats.ts";
 
 /**
  * The error for UTF-16 input, which Windows PowerShell's `>` produces. Such a file is rejected rather than decoded,
  * because PowerShell may already have garbled its non-ASCII characters.
  */
-const UTF_16 = 'the text is UTF-16, not UTF-8; in PowerShell, write "denamo export FILE" without ">"';
+const UTF_16 = 'the text is UTF-16, not UTF-8; in PowerShell, write "denamo export FILE" without ">", ' +
+  "which garbles non-ASCII characters; save any other file as UTF-8";
 
+/** The input of `denamo import`. */
 export class Lines implements AsyncIterable<string> {
   readBytes = 0;
 
   /** @param sizeBytes the size of the file; null for standard input and pipes, which can be read only once */
   constructor(readonly bytes: ReadableStream<Uint8Array>, readonly sizeBytes: number | null) {}
 
-  /** The lines in order, without their ends. Throws a `TypeError` if the text is not valid UTF-8. */
+  /** The lines in order, without their ends. Throws a `TypeError` if the input is not UTF-8, or has another format. */
   async *[Symbol.asyncIterator](): AsyncGenerator<string, void> {
-    const decoder = new TextDecoder("utf-8", { fatal: true });
     let line: string[] = []; // the parts of a line that has not ended yet
-    for await (const bytes of this.bytes) {
-      if (this.readBytes === 0 && bytes[0] === 0xff && bytes[1] === 0xfe) throw new TypeError(UTF_16);
-      this.readBytes += bytes.length;
-      const [first, ...rest] = decoder.decode(bytes, { stream: true }).split("\n");
+    for await (const text of this.#decoded()) {
+      const [first, ...rest] = text.split("\n");
       line.push(first!);
       for (const next of rest) {
         yield line.join("");
         line = [next];
       }
     }
-    line.push(decoder.decode());
     const last = line.join("");
     if (last !== "") yield last;
+  }
+
+  async *#decoded(): AsyncGenerator<string, void> {
+    const decoder = new TextFileDecoder();
+    for await (const bytes of this.bytes) {
+      const format = this.readBytes === 0 ? describeFormat(bytes) : null;
+      if (format !== null) throw new TypeError(`the input is ${format}`);
+      this.readBytes += bytes.length;
+      const text = decoder.decode(bytes, { stream: true });
+      if (decoder.encoding?.startsWith("utf-16")) throw new TypeError(UTF_16);
+      yield text;
+    }
+    yield decoder.decode();
   }
 }
 

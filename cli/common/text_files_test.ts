@@ -34,6 +34,7 @@ Deno.test("Lines: the byte order mark of UTF-8 is dropped, and that of UTF-16 is
   const read = (...bytes: number[]) => Array.fromAsync(new Lines(streamOf(Uint8Array.from(bytes), 9), null));
   assertEquals(await read(0xef, 0xbb, 0xbf, 97), ["a"]);
   await assertRejects(() => read(0xff, 0xfe, 97, 0), TypeError, "the text is UTF-16");
+  await assertRejects(() => read(0xfe, 0xff, 0, 97), TypeError, "the text is UTF-16");
 });
 
 Deno.test("AtomicFileWriter: a missing sync is named, and a file whose sync or rename has failed can be abandoned", () => {

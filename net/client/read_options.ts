@@ -7,6 +7,7 @@
 
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
+import { findWrongUnit } from "../../storage/util/expiry_unit.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { flag, hexId, integer, list, nullable, type Schema, SchemaError } from "../../storage/util/schema.ts";
@@ -56,6 +57,10 @@ const hasMembers = (...names: string[]) => (value: unknown) =>
   typeof value === "object" && value !== null && names.every((name) => name in value);
 
 const number = satisfying<number>("a number", (value) => typeof value === "number");
+const time = satisfying<number>(
+  "a number of milliseconds since 1970, not of seconds or microseconds",
+  (value) => typeof value === "number" && findWrongUnit(value) === null,
+);
 const text = satisfying<string>("text without lone surrogates", isText);
 const textWithout = (findLeftover: (text: string) => string | null): Schema<string> => (value, path) => {
   const given = text(value, path);
@@ -91,7 +96,7 @@ const DELETE_MANY: Schemas<DeleteManyOptions> = { ...CALL, w: number, sloppy: fl
 const WRITE = {
   ...CALL,
   ttlMs: number,
-  expiresAtMs: number,
+  expiresAtMs: time,
   contentType: nullable(text),
   w: number,
   sloppy: flag,
@@ -146,7 +151,7 @@ const KNOWN = {
   compareAndSet: {
     ...CALL,
     ttlMs: number,
-    expiresAtMs: number,
+    expiresAtMs: time,
     contentType: nullable(text),
     context,
     database,

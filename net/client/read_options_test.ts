@@ -90,6 +90,11 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   "null as the options": [(c) => c.set("k", "v", wrong(null)), /an object, not null/],
   "a controller as the signal": [(c) => c.get("k", wrong({ signal: new AbortController() })), /AbortSignal/],
   "ttlMs with expiresAtMs": [(c) => c.set("k", "v", { ttlMs: 1, expiresAtMs: 1 }), /not both/],
+  "seconds as expiresAtMs": [(c) => c.set("k", "v", { expiresAtMs: 4102444800 }), /not of seconds/],
+  "microseconds as expiresAtMs": [
+    (c) => c.compareAndSet("k", "v", { expiresAtMs: 4102444800e6 }),
+    /microseconds/,
+  ],
   "NaN as a limit": [(c) => c.list({ prefix: "{k}", limit: NaN }).next(), /limit: expected a whole number/],
   "a negative limit": [(c) => c.list({ prefix: "{k}", limit: -1 }).next(), /limit: expected a whole number/],
   "a fraction as a limit": [

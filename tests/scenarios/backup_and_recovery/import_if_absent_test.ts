@@ -46,7 +46,7 @@ Deno.test("import --if-absent keeps types and expiry, skips existing keys, lists
     const lines = [
       lineOf("siblings", old, { value: "other" }),
       lineOf("hidden", old, { deleted: true }),
-      lineOf("over", { ...old, expiresMs: 1 }),
+      lineOf("over", { ...old, expiresMs: nowMs - 1_000 }),
       lineOf("resolved", old, { value: "other" }),
       lineOf("set", old),
       lineOf("put", old),
