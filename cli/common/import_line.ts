@@ -23,8 +23,8 @@ export interface LineResult {
 }
 
 /**
- * Returns a function that imports one line. Its calls may overlap: a line waits for the previous line with the same key,
- * because their writes would otherwise mix.
+ * Returns a function that imports one line. Its calls may overlap: a line waits for the previous line with the same
+ * key, because their writes would otherwise mix.
  */
 export function lineImporter(
   client: NodeClient,

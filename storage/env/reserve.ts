@@ -388,7 +388,7 @@ export class Reserve {
  * this space. So a store can use it for its own files, but not for a backup.
  */
 export function reserveDisk(disk: Disk, reserve: Reserve, prefix = ""): Disk {
-  /** Runs the disk operation `change`. On a full disk, frees at least the bytes that `measureLack` returns, and retries. */
+  /** Runs the disk operation `change`. On a full disk, frees at least `measureLack()` bytes, and retries. */
   const attempt = <T>(path: string, change: () => T, measureLack = (): number => 0): T => {
     for (let neededBytes = 0;; neededBytes *= 2) {
       try {
