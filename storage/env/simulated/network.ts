@@ -124,6 +124,14 @@ export class SimulatedNetwork {
     this.#links.reconnect(from, to);
   }
 
+  /**
+   * Discard the data that a machine has sent and that has not arrived yet, as when the machine is switched off. Killing
+   * a process does not have this effect, because its kernel keeps retransmitting. Peers still get their resets.
+   */
+  discardUndelivered(machine: string): void {
+    this.#links.discardUndelivered(machine);
+  }
+
   /** Create a network partition between two groups of machines, in both directions. */
   partition(some: readonly string[], others: readonly string[]): void {
     for (const a of some) {

@@ -191,6 +191,23 @@ Deno.test("simulated network: data sent while a direction is cut arrives later, 
   assertEquals(pair.heard, range(0, 30));
 });
 
+Deno.test("simulated network: held data outlives the process that sent it, unless it is discarded", async () => {
+  for (const isDiscarded of [false, true]) {
+    const pair = await Pair.make();
+    const { simulation } = pair;
+    simulation.network.cut("a", "b");
+    await pair.send(0, 1);
+    await pair.send(1, 2, 0); // still in flight, and not held yet
+    pair.connection.close();
+    simulation.killNode("a");
+    if (isDiscarded) simulation.network.discardUndelivered("a");
+    pair.listen();
+    simulation.network.reconnect("a", "b");
+    await simulation.runFor(5);
+    assertEquals([pair.heard, pair.end], [isDiscarded ? [] : [0, 1], "end"]);
+  }
+});
+
 Deno.test("simulated network: connect() times out if either direction is cut", async () => {
   for (const [from, to] of [["a", "b"], ["b", "a"]] as const) {
     const { simulation, a, listener } = await Pair.make();
