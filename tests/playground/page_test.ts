@@ -120,7 +120,7 @@ if (!IS_DAY) {
           })),
       }],
     });
-    assertEquals(await solve(page, "repair"), 1);
+    assertEquals(await solve(page, "repair"), 2, "one missed write is repaired, by anti-entropy");
   });
 }
 

@@ -53,6 +53,22 @@ export class Visitor implements AsyncDisposable {
     await this.wait();
   }
 
+  async reload(): Promise<void> {
+    await this.page.reload();
+    await this.wait();
+  }
+
+  /** Presses Enter on the button whose text contains `text`, and goes on to the result. */
+  async press(text: string, within = "body"): Promise<void> {
+    await this.page.locator(`${within} button`, { hasText: text }).first().press("Enter");
+    await this.finish();
+  }
+
+  /** Waits until an element that matches the selector is on the page. */
+  async see(selector: string, text?: string): Promise<void> {
+    await this.page.locator(selector, text === undefined ? {} : { hasText: text }).first().waitFor();
+  }
+
   /** Waits until the worker has answered. */
   async wait(): Promise<void> {
     await this.page.locator("main:not([aria-busy=true])").waitFor();

@@ -26,10 +26,6 @@ const METHODS = {
   async act(action: unknown) {
     return { beats: await playground.act(schema(actionSchema, action)), view: playground.view() };
   },
-  showKey(key: string) {
-    playground.key = key;
-    return { beats: [], view: playground.view() };
-  },
   /** The JSON round trip drops the functions, which cannot be posted from a worker to the page. */
   listExperiments: () => JSON.parse(JSON.stringify(EXPERIMENTS)),
   askQuestion(chosen: Chosen) {

@@ -34,6 +34,8 @@ export const actionSchema = tagged("kind", {
   increment: { who, key },
   /** The shopper uses this node from now on. */
   move: { who, node },
+  /** The page shows this key from now on, and the narration describes it. A shopper's call has the same effect. */
+  show: { key },
   quorum: { r: integer(1, MAX_N), w: integer(1, MAX_N) },
   antiEntropy: { isOn: flag },
   wait: {},
@@ -51,7 +53,11 @@ export const actionSchema = tagged("kind", {
 });
 
 export type VisitorAction = Infer<typeof actionSchema>;
-export type ShopperCall = Extract<VisitorAction, { key: string }>;
+export type ShopperCall = Extract<VisitorAction, { who: string; key: string }>;
+
+export function isCall(action: VisitorAction): action is ShopperCall {
+  return "who" in action && "key" in action;
+}
 
 /** Replaces lone surrogates, which a client cannot send. */
 function wellFormed(inner: Schema<string>): Schema<string> {

@@ -1,6 +1,9 @@
 /** Injects and heals node and network faults. Each action returns a sentence describing its result. */
 
 import { hintsDirectory } from "../../../../actors/node/data_directory.ts";
+import { HintWait } from "../../../../actors/repair/hint_wait.ts";
+import { replaceMethod } from "../../../../net/test_cluster/instruments/methods.ts";
+import { stopAntiEntropy } from "../../../../net/test_cluster/instruments/stop_anti_entropy.ts";
 import { SIMULATED_PATH } from "../../../../net/test_cluster/machine.ts";
 import { storeDirectory } from "../../../../storage/engine/engines.ts";
 import { NODES } from "./actions.ts";
@@ -9,8 +12,10 @@ import { machineOf, type PlaygroundWorld } from "./world.ts";
 
 const STORES = [storeDirectory(SIMULATED_PATH, "memory"), hintsDirectory(SIMULATED_PATH)];
 
+/** Switches a node's machine off, so the messages that a network partition has held back are gone as well. */
 export function kill(world: PlaygroundWorld, node: string): string {
   if (world.stateOf(node) !== "dead") world.cluster.kill(NODES.indexOf(node));
+  world.simulation.network.discardUndelivered(machineOf(node));
   world.paused.delete(node);
   return `${node} is dead, but its disk keeps its data.`;
 }
@@ -65,6 +70,12 @@ export function rewire({ cutOff, simulation: { network } }: PlaygroundWorld): vo
       else network.cut(machineOf(from), machineOf(to));
     }
   }
+}
+
+/** Disables anti-entropy until the caller's `replacementScope` ends. Even a round in progress starts no exchange. */
+export function suspendAntiEntropy(): void {
+  stopAntiEntropy();
+  replaceMethod(HintWait.prototype, "mustWait", () => () => Promise.resolve(true));
 }
 
 /** Crashes an actor, calls `onDown`, and waits for the supervisor to restart the actor or stop the process. */

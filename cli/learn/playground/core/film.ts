@@ -8,8 +8,9 @@
 
 import type { Spoken } from "../../../../net/test_cluster/instruments/tap.ts";
 import { NODES } from "./actions.ts";
-import type { Beat, ClusterSnapshot, Flight } from "./views.ts";
-import { DELAY_MS, type PlaygroundWorld } from "./world.ts";
+import { takeSnapshot } from "./snapshot.ts";
+import type { Beat, Flight } from "./views.ts";
+import { DELAY_MS, nodeOn, type PlaygroundWorld } from "./world.ts";
 
 /** A background message starts a new animation step (beat) only after this much simulated time. */
 const QUIET_BEAT_MS = 250;
@@ -55,6 +56,7 @@ function interpret({ message, text, key }: Spoken, isCall: boolean, isHinted: bo
   }
   if (message === "control-reply" && text === "replica_store.treeObjects") return ["values", "repair"];
   if (message === "control-reply" && text === "replica_store.treeKeys") return ["keys", "repair"];
+  if (message === "control-reply" && text === "replica_store.readSmall") return ["backfill", "repair"];
   if (message === "ping" || message === "probe") return [message, "background"];
   if (message === "stored") return ["ok", "answer"];
   if (key === null) return null;
@@ -73,24 +75,25 @@ export class Film {
   readonly beats: Beat[] = [];
   #beganMs = -Infinity;
 
-  /** @param isCall whether the action is a shopper's call */
-  constructor(
-    readonly world: PlaygroundWorld,
-    readonly isCall: boolean,
-    readonly takeSnapshot: () => ClusterSnapshot,
-  ) {}
+  /**
+   * @param key the key on display. Messages about other keys count as background.
+   * @param isCall whether the action is a shopper's call
+   */
+  constructor(readonly world: PlaygroundWorld, readonly key: string, readonly isCall: boolean) {}
 
   beginBeat(): void {
     this.#beganMs = this.world.simulation.now();
-    this.beats.push({ snapshot: this.takeSnapshot(), flights: [] });
+    this.beats.push({ snapshot: takeSnapshot(this.world, this.key), flights: [] });
   }
 
   add(spoken: Spoken): void {
-    const from = spoken.from.replace("node", "n"), to = spoken.to.replace("node", "n");
+    const from = nodeOn(spoken.from), to = nodeOn(spoken.to);
     const isHinted = spoken.message === "write" && this.world.observer(from).hints(spoken.key!).length > 0;
     const meaning = interpret(spoken, this.isCall, isHinted);
     if (meaning === null) return;
-    const [label, kind] = meaning;
+    const [label] = meaning;
+    const isOtherKey = spoken.key !== null && spoken.key !== this.key;
+    const kind = isOtherKey ? "background" : meaning[1];
     const lengthMs = kind === "background" ? QUIET_BEAT_MS : 0.9 * DELAY_MS;
     if (spoken.sentMs >= this.#beganMs + lengthMs) this.beginBeat();
     const isLost = NODES.includes(from) && NODES.includes(to) && !this.world.reaches(from, to);

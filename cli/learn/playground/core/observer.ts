@@ -11,6 +11,7 @@ import type { NodeServices } from "../../../../actors/node/wiring.ts";
 import { decodeHint } from "../../../../actors/replica_store/hint_record.ts";
 import type { NodeInternals } from "../../../../net/server/node.ts";
 import { watchVersions } from "../../../../net/test_cluster/instruments/engines.ts";
+import { withChanges } from "../../../../net/test_cluster/instruments/with_changes.ts";
 import { type Engine, EngineError, type ScanPage } from "../../../../storage/engine/engine.ts";
 import { openEngine } from "../../../../storage/open.ts";
 import { decodeUtf8 } from "../../../../storage/util/bytes.ts";
@@ -32,8 +33,15 @@ export class NodeObserver {
   readonly #crashes = new Map<string, number>();
   #writers = 0;
 
-  /** @param names maps node ids and writer ids to display names; shared by all observers */
-  constructor(readonly name: string, readonly names: Map<NodeId | WriterId, string>) {}
+  /**
+   * @param names maps node ids and writer ids to display names; shared by all observers
+   * @param onStore called whenever the node changes its copy of a key
+   */
+  constructor(
+    readonly name: string,
+    readonly names: Map<NodeId | WriterId, string>,
+    readonly onStore: (key: string) => void,
+  ) {}
 
   /** The node options that install this observer's hooks. */
   readonly internals: NodeInternals = {
@@ -46,9 +54,19 @@ export class NodeObserver {
       const engines = this.#engines; // the field may be reset while the engine opens
       const engine = await openEngine(name, options);
       engines[store] = engine;
-      return watchVersions(engine, store, ({ dot }) => this.#nameWriter(dot.writerId));
+      const watched = store === "data" ? this.#watchKeys(engine) : engine;
+      return watchVersions(watched, store, ({ dot }) => this.#nameWriter(dot.writerId));
     },
   };
+
+  #watchKeys(engine: Engine): Engine {
+    return withChanges(engine, {
+      write: (changes) => {
+        for (const { key } of changes) this.onStore(decodeUtf8(key));
+        return engine.write(changes);
+      },
+    });
+  }
 
   /** Names a writer id. A store gets a new one at each start, so those of n1 are named `n1`, `n1.2`, `n1.3`. */
   #nameWriter(id: WriterId): void {
@@ -75,6 +93,19 @@ export class NodeObserver {
   records(partition: number): Map<string, Uint8Array> {
     const rows = this.#read("data").filter((row) => row.partition === partition);
     return new Map(rows.map(({ key, record }) => [key, record]));
+  }
+
+  /** The node's copy of a key; null if it has none. */
+  object(key: string): StoredObject | null {
+    const row = this.#read("data").find((row) => row.key === key);
+    return row === undefined ? null : decodeObject(row.record);
+  }
+
+  /** Why the node does not rely on its copy of a partition; null if it does. */
+  doubt(partition: number): NodeSnapshot["doubt"] {
+    const { isConfirmed, missing, lost } = this.services!.state.register.trust.now;
+    if (!isConfirmed) return "unconfirmed";
+    return missing !== "nothing" || lost.includes(partition) ? "incomplete" : null;
   }
 
   hints(key: string): { target: string; object: StoredObject }[] {

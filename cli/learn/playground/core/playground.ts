@@ -13,22 +13,21 @@
  * the run.
  */
 
-import { partitionOf } from "../../../../actors/dynamo/ring/ring.ts";
 import { replacementScope } from "../../../../net/test_cluster/instruments/methods.ts";
-import { stopAntiEntropy } from "../../../../net/test_cluster/instruments/stop_anti_entropy.ts";
-import { encodeUtf8 } from "../../../../storage/util/bytes.ts";
-import { type ShopperCall, SHOPPERS, type VisitorAction, WAIT_MS } from "./actions.ts";
+import { isCall, type ShopperCall, SHOPPERS, type VisitorAction, WAIT_MS } from "./actions.ts";
 import { CART } from "./cart.ts";
 import { CHALLENGES, type PlaygroundChallenge } from "./challenges.ts";
 import * as faults from "./faults.ts";
 import { Film } from "./film.ts";
+import { WriteLedger } from "./ledger.ts";
 import type { PlaygroundRun } from "./link.ts";
 import { addNode, removeNode, retireFormerMembers } from "./members.ts";
-import { narrateCall, narrateEffects } from "./sentences.ts";
+import { RepairLog } from "./repairs.ts";
+import { narrateCall, narrateEffects, quoted, withLosses } from "./sentences.ts";
 import { Shoppers } from "./shoppers.ts";
 import { takeSnapshot, TREE_DEPTH } from "./snapshot.ts";
 import type { Beat, Controls, Episode, Narration, PlaygroundView } from "./views.ts";
-import { majorityOf, PARTITIONS, PlaygroundWorld } from "./world.ts";
+import { majorityOf, partitionOfKey, PlaygroundWorld } from "./world.ts";
 
 /** How long the simulation keeps running after a call is answered, so that in-flight messages arrive. */
 const AFTER_CALL_MS = 50;
@@ -40,14 +39,17 @@ const HANDOFF_MS = 1_200;
 export class Playground {
   readonly #world: PlaygroundWorld;
   readonly #goals: PlaygroundChallenge["goals"];
+  readonly #ledger: WriteLedger;
   readonly #shoppers: Shoppers;
   readonly #controls: Controls;
   readonly #founders: number;
   readonly #keys = new Set([CART]);
   readonly #story: Narration[] = [];
-  /** The key that the snapshots show. A shopper's call switches it to the key of that call. */
-  key = CART;
-  #reached = 0;
+  /** What each action did to the cart, until the challenge is solved. */
+  readonly #history: Episode[] = [];
+  /** The key on display, which the snapshots and the narration describe. */
+  #key = CART;
+  #reached: readonly boolean[];
   #ringBefore: PlaygroundView["ringBefore"];
 
   private constructor(world: PlaygroundWorld, challenge: PlaygroundChallenge | undefined) {
@@ -56,7 +58,9 @@ export class Playground {
     this.#founders = members.length;
     this.#ringBefore = world.tiles;
     this.#goals = challenge?.goals ?? [];
-    this.#shoppers = new Shoppers(world);
+    this.#reached = this.#goals.map(() => false);
+    this.#ledger = new WriteLedger(world);
+    this.#shoppers = new Shoppers(world, this.#ledger);
     this.#controls = {
       n,
       r: majorityOf(n),
@@ -84,19 +88,19 @@ export class Playground {
 
   /** Writes the cart, and some more keys of its partition, so that its hash tree has branches. */
   async #stock(): Promise<void> {
-    const place = (key: string) => partitionOf(encodeUtf8(key), PARTITIONS);
     const neighbours = Array.from({ length: 500 }, (_, number) => `user${number}`)
-      .filter((key) => place(key) === place(CART)).slice(0, 2 ** TREE_DEPTH - 1);
+      .filter((key) => partitionOfKey(key) === partitionOfKey(CART)).slice(0, 2 ** TREE_DEPTH - 1);
+    const stock = new Map([[CART, "milk"], ...neighbours.map((key) => [key, "a customer"] as const)]);
     await this.#world.withClient("operator", "n1", async (client) => {
-      await client.put(CART, "milk");
-      for (const key of neighbours) await client.put(key, "a customer");
+      for (const [key, value] of stock) await client.put(key, value);
     });
+    for (const [key, value] of stock) this.#ledger.add(key, value, [], null);
     for (const who of SHOPPERS) await this.#shoppers.call({ kind: "get", who, key: CART }, this.#controls);
   }
 
   view(): PlaygroundView {
     return {
-      snapshot: takeSnapshot(this.#world, this.key),
+      snapshot: takeSnapshot(this.#world, this.#key),
       controls: structuredClone(this.#controls),
       founders: this.#founders,
       ringBefore: this.#ringBefore,
@@ -112,31 +116,50 @@ export class Playground {
   async act(action: VisitorAction): Promise<Beat[]> {
     const world = this.#world, controls = this.#controls;
     using _ = replacementScope();
-    if (!controls.hasAntiEntropy) stopAntiEntropy();
-    const calledKey = "key" in action ? action.key : null;
-    this.key = calledKey ?? this.key;
-    this.#keys.add(this.key);
-    // The narration must not depend on which key the visitor is viewing, because a shared link does not record that.
-    const before = takeSnapshot(world, calledKey ?? CART);
-    this.#ringBefore = before.ring;
-    const film = new Film(world, calledKey !== null, () => takeSnapshot(world, this.key));
-    world.onMessage = (spoken) => film.add(spoken);
+    if (!controls.hasAntiEntropy) faults.suspendAntiEntropy();
+    if ("key" in action) this.#key = action.key;
+    this.#keys.add(this.#key);
+    this.#ringBefore = world.tiles;
+    const call = isCall(action) ? action : null;
+    const film = new Film(world, this.#key, call !== null);
+    const log = new RepairLog(world, call);
+    world.onStore = (node, key) => log.onStore(node, key);
+    world.onMessage = (spoken) => {
+      film.add(spoken);
+      log.onMessage(spoken);
+    };
+    const finishShown = this.#beginEpisode(this.#key, action, log);
+    // The goals of a challenge concern the cart, whichever key is on display.
+    const finishCart = this.#reached.includes(false) ? this.#beginEpisode(CART, action, log) : null;
 
-    const ending = "key" in action ? await this.#shoppers.call(action, controls) : null;
-    const said = "key" in action ? "" : await this.#operate(action, film);
+    const ending = isCall(action) ? await this.#shoppers.call(action, controls) : null;
+    const said = isCall(action) ? "" : await this.#operate(action, film);
     if (ending !== null) await world.simulation.runFor(AFTER_CALL_MS);
     retireFormerMembers(world);
     for (const who of SHOPPERS) {
       if (!world.members.includes(controls.via[who])) controls.via[who] = world.members[0]!;
     }
 
-    const after = takeSnapshot(world, before.key);
-    const flights = film.beats.flatMap((beat) => beat.flights);
-    const lost = this.#shoppers.takeLoss(after);
-    const episode: Episode = { action, controls, before, after, flights, ending, lost };
-    this.#story.push("key" in action ? narrateCall(action, ending!, episode) : narrateEffects(said, episode));
-    if (after.key === CART && this.#goals[this.#reached]?.isMet(episode)) this.#reached++;
+    const vanished = this.#ledger.review().filter(({ key }) => this.#keys.has(key));
+    const episode = finishShown(ending);
+    const narration = call ? narrateCall(call, ending!, episode) : narrateEffects(said, episode);
+    this.#story.push(withLosses(narration, vanished, episode.after));
+    if (finishCart !== null) {
+      this.#history.push(finishCart(call?.key === CART ? ending : null));
+      this.#reached = this.#goals.map(({ isMet }) => isMet(this.#history, controls.via));
+    }
     return film.beats;
+  }
+
+  /** Notes the state of a key before an action. Returns the function that completes the episode afterwards. */
+  #beginEpisode(key: string, action: VisitorAction, log: RepairLog): (ending: Episode["ending"]) => Episode {
+    const controls = structuredClone(this.#controls);
+    const before = takeSnapshot(this.#world, key);
+    const lacking = this.#ledger.findLacking(key);
+    return (ending) => {
+      const after = takeSnapshot(this.#world, key);
+      return { action, controls, before, after, ending, lacking, repairs: log.between(before, after) };
+    };
   }
 
   async #operate(action: Exclude<VisitorAction, ShopperCall>, film: Film): Promise<string> {
@@ -146,6 +169,8 @@ export class Playground {
       case "move":
         controls.via[action.who] = action.node;
         return `${action.who} now talks to ${action.node}.`;
+      case "show":
+        return `The page now shows ${quoted(action.key)}.`;
       case "quorum":
         controls.r = Math.min(action.r, controls.n);
         controls.w = Math.min(action.w, controls.n);

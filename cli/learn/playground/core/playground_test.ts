@@ -25,14 +25,16 @@ Deno.test("a link holds its run, and a link that is cut off, wrong or huge is re
 
 Deno.test("the film of a put leads from the shopper to all owners and back, and looking changes nothing", async () => {
   const playground = await Playground.open(FIRST_RUN);
-  playground.key = "other";
+  await playground.act({ kind: "show", key: "other" });
   playground.view();
   const flights = (await playground.act(PUT)).flatMap((beat) => beat.flights).filter(({ kind }) =>
     kind !== "background"
   );
   assertEquals([flights[0]!.from, flights.at(-1)!.to], ["Ann", "Ann"]);
   for (const owner of playground.view().snapshot.owners) assert(flights.some(({ to }) => to === owner));
-  assertEquals(playground.view(), (await Playground.open({ ...FIRST_RUN, actions: [PUT] })).view());
+  const unobserved = (await Playground.open({ ...FIRST_RUN, actions: [PUT] })).view();
+  assertEquals(playground.view().snapshot, unobserved.snapshot);
+  assertEquals(playground.view().traceHash, unobserved.traceHash);
 });
 
 Deno.test("the advice after a failed write helps, and one wiped disk then loses the write", async () => {
@@ -83,22 +85,17 @@ Deno.test("nothing repairs a node in the background once anti-entropy is off, ev
 Deno.test("each healed owner is named with the repair that reached it", async () => {
   const playground = await Playground.open(FIRST_RUN);
   const after = playground.view().snapshot;
-  const before = { ...after, nodes: after.nodes.map((node) => ({ ...node, copy: null, isStale: true })) };
-  const [first, second, third] = ownersIn(after).map(({ name }) => name);
-  const flights = [[first!, "values"], [second!, "handoff"], [third!, "handoff"]]
-    .map(([to, label]) => ({ from: "n2", to: to!, label: label!, kind: "repair", isLost: false } as const));
+  const repairs = [
+    { node: "n1", by: "Anti-entropy" },
+    { node: "n4", by: "Hinted handoff" },
+    { node: "n5", by: "Hinted handoff" },
+  ] as const;
   const { controls } = playground.view();
+  const action = { kind: "wait" } as const;
   assertEquals(
-    narrateEffects("Done.", {
-      action: { kind: "wait" },
-      controls,
-      before,
-      after,
-      flights,
-      ending: null,
-      lost: null,
-    }).text,
-    `Done. Anti-entropy brought ${first} up to date. Hinted handoff brought ${second} and ${third} up to date.`,
+    narrateEffects("Done.", { action, controls, before: after, after, ending: null, lacking: [], repairs })
+      .text,
+    "Done. Anti-entropy brought n1 up to date. Hinted handoff brought n4 and n5 up to date.",
   );
 });
 

@@ -2,12 +2,16 @@
 
 import type { ShopperCall } from "./actions.ts";
 import {
+  type AcknowledgedWrite,
+  type ClusterSnapshot,
   type CopySnapshot,
+  entryOf,
   type Episode,
   type Flight,
-  healedIn,
   type Narration,
+  type NodeSnapshot,
   ownersIn,
+  reachedFrom,
   type ShopperResult,
   valuesOfCopy,
 } from "./views.ts";
@@ -15,13 +19,21 @@ import {
 type Success = Extract<ShopperResult, { ok: true }>;
 type Failure = Extract<ShopperResult, { ok: false }>;
 
+/** The rule of `actors/dynamo/recovery/trust.ts` for a node that has restarted. It holds whatever R and W are. */
+const UNTIL_CONFIRMED = "serves nothing until another member confirms that its disk is not an old copy";
+
 /** Formats a list as `a, b and c`. */
 export function listed(words: readonly string[]): string {
   return words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`;
 }
 
-function quoted(value: string): string {
+export function quoted(value: string): string {
   return `“${value.length > 40 ? `${value.slice(0, 39)}…` : value}”`;
+}
+
+function listValues(values: readonly (string | null)[]): string {
+  if (values.length > 2) return `${values.length} values`;
+  return listed(values.map((value) => value === null ? "the tombstone" : quoted(value)));
 }
 
 function namesOf(nodes: readonly { name: string }[]): string {
@@ -73,14 +85,12 @@ function narrateRead(
   episode: Episode,
 ): Narration {
   const { r } = episode.controls;
-  const did = `${who} read ${
-    values.length > 2 ? `${values.length} values` : listed(values.map(quoted)) || "nothing"
-  }`;
-  const healed = healedIn(episode);
-  const repair = isReadRepair(episode) ? `; read repair updated ${listed(healed)}` : "";
+  const did = `${who} read ${listValues(values) || "nothing"}`;
+  const healed = episode.repairs.filter(({ by }) => by === "Read repair").map(({ node }) => node);
+  const repair = healed.length > 0 ? `; read repair updated ${listed(healed)}` : "";
   const say = (tone: Narration["tone"], reason: string) => ({ tone, text: `${did}${reason}${repair}.` });
   if (isStale) {
-    return say("warn", `, which is stale: R = ${r} was met without any node that has the last write`);
+    return say("warn", `, which is stale: R = ${r} was met by nodes that lack an acknowledged write`);
   }
   if (values.length > 1) return say("warn", `: these are siblings, and it is up to ${who} to merge them`);
   if (sloppy) {
@@ -94,8 +104,7 @@ function explainFailure(
   { code, definite }: Failure,
   episode: Episode,
 ): string {
-  const { before, controls: { r, w, via } } = episode;
-  const entry = before.nodes.find(({ name }) => name === via[who])!;
+  const entry = entryOf(who, episode);
   const noun = kind === "get" ? "read" : kind === "put" ? "write" : kind;
   const failed = `${who}’s ${noun} failed`;
   if (entry.state !== "up") {
@@ -105,54 +114,99 @@ function explainFailure(
   if (code.includes("siblings")) {
     return `${failed} because the key has too many siblings: read it, and then write.`;
   }
-  const reached = before.nodes.filter(({ state, isCutOff }) => state === "up" && isCutOff === entry.isCutOff);
-  const owners = reached.filter(({ name }) => before.owners.includes(name));
-  const away = ownersIn(before).filter((node) => !owners.includes(node));
   const doubt = definite || kind === "get" ? "" : ", though it may still take effect";
-  if (away.length === 0) {
-    return `${failed} (${code})${doubt}: let time pass for the nodes to recover, and try again.`;
+  const cause = findCause(kind, entry, episode);
+  if (cause !== null) return `${failed}${doubt}: ${cause}.`;
+  return `${failed} (${code})${doubt}: let time pass for the nodes to recover, and try again.`;
+}
+
+/** Says why a call through `entry` has failed, and what would help. Null if the cluster's state shows no cause. */
+function findCause(
+  kind: ShopperCall["kind"],
+  entry: NodeSnapshot,
+  { before, controls }: Episode,
+): string | null {
+  const reached = reachedFrom(before, entry);
+  if (isUnconfirmed(before, entry)) {
+    const isHealingEnough = before.nodes.some((node) => node !== entry && node.state === "up");
+    const mend = isHealingEnough ? "heal the network" : "bring back any other node";
+    return `${entry.name} has restarted, and ${UNTIL_CONFIRMED}, so ${mend}`;
   }
+  const owners = ownersIn(before).filter((node) => reached.includes(node));
+  const away = ownersIn(before).filter((node) => !reached.includes(node));
+  if (away.length === 0) return null;
   const mend = away.every(({ state }) => state === "up") ? "heal the network" : `bring back ${namesOf(away)}`;
-  if (kind === "increment") return `${failed}${doubt}: a counter needs a majority of its owners, so ${mend}.`;
-  const [letter, needed, { length }] = kind === "get" ? ["R", r, owners] : ["W", w, reached];
-  const lower = length > 0 && length < needed ? `set ${letter} to ${length}, or ` : "";
-  return `${failed}${doubt}: too few nodes answered for ${letter} = ${needed}, so ${lower}${mend}.`;
+  const intact = owners.filter(({ doubt }) => doubt === null);
+  const [letter, needed, { length }] = kind === "get"
+    ? ["R", controls.r, intact]
+    : ["W", controls.w, reached];
+  if (kind === "increment") {
+    return intact.length > controls.n / 2 ? null : `a counter needs a majority of its owners, so ${mend}`;
+  }
+  if (length >= needed) return null;
+  const advice = length > 0 ? `set ${letter} to ${length}, or ${mend}` : mend;
+  if (kind === "get" && owners.length > length) {
+    const wiped = namesOf(owners.filter((node) => !intact.includes(node)));
+    const rule =
+      `after a loss of data, ${wiped} must first copy from all other owners to count for R = ${needed}`;
+    return `${rule}, so ${advice}`;
+  }
+  return `too few nodes answered for ${letter} = ${needed}, so ${advice}`;
+}
+
+/** Whether a node has restarted, and cannot reach any member that could confirm its data directory. */
+function isUnconfirmed(snapshot: ClusterSnapshot, node: NodeSnapshot): boolean {
+  return node.state === "up" && node.doubt === "unconfirmed" && reachedFrom(snapshot, node).length === 1;
 }
 
 /** Extends `said`, the sentence about a fault or a recovery, with the effects that the action had on the key. */
-export function narrateEffects(said: string, episode: Episode): Narration {
-  const { lost, before, after } = episode;
-  if (lost !== null) {
-    return {
-      tone: "bad",
-      text: `${said} That was the last copy of ${quoted(lost)}: an acknowledged write is lost.`,
-    };
+export function narrateEffects(said: string, { action, before, after, repairs }: Episode): Narration {
+  const restarted = after.nodes.find(({ name }) => action.kind === "restart" && name === action.node);
+  if (restarted !== undefined && isUnconfirmed(after, restarted)) {
+    return { tone: "warn", text: `${said} It ${UNTIL_CONFIRMED}.` };
   }
-  const healed = healedIn(episode);
-  if (healed.length > 0) {
-    const repairs = [...Map.groupBy(healed, (node) => nameRepair(episode, node))]
-      .map(([mechanism, nodes]) => `${mechanism} brought ${listed(nodes)} up to date.`);
-    return { tone: "plain", text: [said, ...repairs].join(" ") };
+  if (repairs.length > 0) {
+    const sentences = [...Map.groupBy(repairs, ({ by }) => by)]
+      .map(([by, same]) => `${by} brought ${listed(same.map(({ node }) => node))} up to date.`);
+    return { tone: "plain", text: [said, ...sentences].join(" ") };
   }
   const stale = ownersIn(after).filter(({ isStale, state }) => isStale && state === "up");
   if (stale.length === 0 || after.atMs === before.atMs) return { tone: "plain", text: said };
   return { tone: "warn", text: `${said} The copy on ${namesOf(stale)} is stale: it lacks a write.` };
 }
 
-function nameRepair({ flights }: Episode, node: string): string {
-  const first = flights.find(({ to, label }) => to === node && ["handoff", "values"].includes(label));
-  if (first !== undefined) return first.label === "handoff" ? "Hinted handoff" : "Anti-entropy";
-  return "A copy from another node";
-}
-
-/**
- * Whether read repair updated a replica. A coordinator repairs its own copy without sending a message, so this function
- * rules out anti-entropy rather than looking for a repair message.
- */
-export function isReadRepair(episode: Episode): boolean {
-  const { action, flights } = episode;
-  return action.kind === "get" && healedIn(episode).length > 0 &&
-    flights.every(({ label }) => label !== "values");
+/** Extends a narration with the writes that have just left the last disk. */
+export function withLosses(
+  narration: Narration,
+  vanished: readonly AcknowledgedWrite[],
+  snapshot: ClusterSnapshot,
+): Narration {
+  if (vanished.length === 0) return narration;
+  if (vanished.some(({ fate }) => fate === "missing")) {
+    const paused = namesOf(snapshot.nodes.filter(({ state }) => state === "paused"));
+    const text =
+      `${narration.text} An acknowledged write is on no disk any more, but a paused node may have ` +
+      `received it: resume or kill ${paused} to find out.`;
+    return { tone: "warn", text };
+  }
+  const shown = vanished.filter(({ key }) => key === snapshot.key);
+  const otherKeys = [...new Set(vanished.map(({ key }) => key))].filter((key) => key !== snapshot.key);
+  const sentences = [narration.text];
+  if (shown.length > 0) {
+    const values = listValues([...new Set(shown.map(({ value }) => value))]);
+    const writes = shown.length === 1
+      ? "an acknowledged write is"
+      : `${shown.length} acknowledged writes are`;
+    sentences.push(`No copy of ${values} is left: ${writes} lost.`);
+  }
+  if (otherKeys.length === 1) {
+    sentences.push(
+      `The key ${quoted(otherKeys[0]!)}, which is not on display, has lost an acknowledged write.`,
+    );
+  } else if (otherKeys.length > 1) {
+    sentences.push(`${otherKeys.length} keys that are not on display have lost acknowledged writes.`);
+  }
+  return { tone: "bad", text: sentences.join(" ") };
 }
 
 /** Describes the messages of one animation step, for example `n1 → n2 and n3: write`. */

@@ -3,7 +3,8 @@
 import type { Client } from "../../../../net/client/client.ts";
 import { DenamoError } from "../../../../net/client/errors.ts";
 import type { ShopperCall, ShopperName } from "./actions.ts";
-import { type ClusterSnapshot, type Controls, type ShopperResult, valuesOfCopy } from "./views.ts";
+import type { WriteLedger } from "./ledger.ts";
+import type { Controls, ShopperResult } from "./views.ts";
 import type { PlaygroundWorld } from "./world.ts";
 
 /** The result of a shopper's last call for a key. */
@@ -15,66 +16,54 @@ interface Seen {
 
 export class Shoppers {
   readonly #seen = { Ann: new Map<string, Seen>(), Bob: new Map<string, Seen>() };
-  /** For each key: the value of the last acknowledged put, and those of the failed puts that may have replaced it. */
-  readonly #promised = new Map<string, string[]>();
 
-  constructor(readonly world: PlaygroundWorld) {}
+  constructor(readonly world: PlaygroundWorld, readonly ledger: WriteLedger) {}
 
   seenBy(who: ShopperName, key: string): readonly string[] {
     return this.#seen[who].get(key)?.values ?? [];
   }
 
   async call(call: ShopperCall, controls: Controls): Promise<ShopperResult> {
+    const { world, ledger } = this;
     const { who, key } = call;
-    if (call.kind === "put") this.#promised.get(key)?.push(call.value);
-    else if (call.kind !== "get") this.#promised.delete(key);
+    const before = world.objectsOf(key);
+    const context = this.#seen[who].get(key)?.context ?? null;
     try {
-      const seen = await this.world.withClient(
+      const seen = await world.withClient(
         who,
         controls.via[who],
-        (client) => this.#send(client, call, controls),
+        (client) => send(client, call, context, controls),
       );
       this.#seen[who].set(key, seen);
-      if (call.kind === "put") this.#promised.set(key, [call.value]);
-      return {
-        ok: true,
-        values: seen.values,
-        sloppy: seen.sloppy,
-        isStale: this.#isMissed(key, seen.values),
-      };
+      const { values, sloppy } = seen;
+      if (call.kind === "get") {
+        return { ok: true, values, sloppy, isStale: ledger.isStale(key, seen.context), write: null };
+      }
+      const write = ledger.add(key, values[0] ?? null, before, call.kind === "increment" ? null : context);
+      return { ok: true, values, sloppy, isStale: false, write };
     } catch (error) {
       if (!(error instanceof DenamoError)) throw error;
       return { ok: false, code: error.code, definite: error.definite };
     }
   }
+}
 
-  /** Returns the value of the last acknowledged put if no disk holds it any more. Each loss is reported once. */
-  takeLoss({ key, nodes }: ClusterSnapshot): string | null {
-    if (!this.#isMissed(key, nodes.flatMap(({ copy, hints }) => [copy, ...hints].flatMap(valuesOfCopy)))) {
-      return null;
+async function send(
+  client: Client,
+  call: ShopperCall,
+  context: Seen["context"],
+  { r, w }: Controls,
+): Promise<Seen> {
+  switch (call.kind) {
+    case "get": {
+      const found = await client.get(call.key, { r });
+      return { values: found.texts(), context: found.context, sloppy: found.sloppy };
     }
-    const [value] = this.#promised.get(key)!;
-    this.#promised.delete(key);
-    return value!;
-  }
-
-  #isMissed(key: string, values: readonly string[]): boolean {
-    return this.#promised.get(key)?.every((value) => !values.includes(value)) ?? false;
-  }
-
-  async #send(client: Client, call: ShopperCall, { r, w }: Controls): Promise<Seen> {
-    const context = this.#seen[call.who].get(call.key)?.context ?? null;
-    switch (call.kind) {
-      case "get": {
-        const found = await client.get(call.key, { r });
-        return { values: found.texts(), context: found.context, sloppy: found.sloppy };
-      }
-      case "put":
-        return { values: [call.value], ...await client.put(call.key, call.value, { context, w }) };
-      case "delete":
-        return { values: [], ...await client.delete(call.key, { ...context && { context }, w }) };
-      case "increment":
-        return { values: [String(await client.increment(call.key))], context, sloppy: false };
-    }
+    case "put":
+      return { values: [call.value], ...await client.put(call.key, call.value, { context, w }) };
+    case "delete":
+      return { values: [], ...await client.delete(call.key, { ...context && { context }, w }) };
+    case "increment":
+      return { values: [String(await client.increment(call.key))], context, sloppy: false };
   }
 }

@@ -1,30 +1,32 @@
 /** Turns the stored bytes and the ring into a picture of the cluster, with the product's own functions. */
 
 import { digestOf } from "../../../../actors/dynamo/merkle/digest.ts";
-import { decodeObject } from "../../../../actors/dynamo/object/codec.ts";
 import { objectHash } from "../../../../actors/dynamo/object/hash.ts";
 import { includes } from "../../../../actors/dynamo/object/merge.ts";
 import type { StoredObject } from "../../../../actors/dynamo/object/object.ts";
 import type { Dot } from "../../../../actors/dynamo/object/version_vector.ts";
 import { fallbacksOf } from "../../../../actors/dynamo/ring/preference_list.ts";
-import { partitionOf, preferenceList } from "../../../../actors/dynamo/ring/ring.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import type { ClusterSnapshot, CopySnapshot, MerkleBranch } from "./views.ts";
-import type { PlaygroundWorld } from "./world.ts";
+import { partitionOfKey, type PlaygroundWorld } from "./world.ts";
 
 /** The levels of a drawn hash tree below its root. */
 export const TREE_DEPTH = 2;
 
 export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapshot {
   const { ring, names } = world;
-  const partition = partitionOf(encodeUtf8(key), ring.partitions);
-  const owners = preferenceList(ring, partition).map(({ id }) => names.get(id)!);
+  const partition = partitionOfKey(key);
+  const owners = world.ownersOf(partition);
   const stores = world.nodes.map((name) => {
-    const records = world.observer(name).records(partition);
-    const object = records.has(key) ? decodeObject(records.get(key)!) : null;
-    return { name, records, object, hints: world.observer(name).hints(key) };
+    const observer = world.observer(name);
+    return {
+      name,
+      records: observer.records(partition),
+      object: observer.object(key),
+      hints: observer.hints(key),
+    };
   });
-  const objects = stores.flatMap((store) => [store, ...store.hints]).flatMap(({ object }) => object ?? []);
+  const objects = world.objectsOf(key);
   const keys = [...new Set([key, ...stores.flatMap(({ records }) => [...records.keys()])])].sort();
   return {
     atMs: world.simulation.now(),
@@ -37,6 +39,7 @@ export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapsh
       name,
       state: world.stateOf(name),
       isCutOff: world.cutOff.has(name),
+      doubt: world.observer(name).doubt(partition),
       copy: object && describeCopy(object, names),
       isStale: owners.includes(name) && objects.some((other) => object === null || !includes(object, other)),
       hints: hints.map(({ target, object }) => ({ target, ...describeCopy(object, names) })),

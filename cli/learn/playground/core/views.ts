@@ -20,6 +20,11 @@ export interface NodeSnapshot {
   readonly name: string;
   readonly state: "up" | "paused" | "dead";
   readonly isCutOff: boolean;
+  /**
+   * Why the node does not rely on its copy. After a restart it is `unconfirmed`, and serves nothing, until it reaches
+   * another member. After a loss of data it is `incomplete`, and does not count for reads, until its backfill ends.
+   */
+  readonly doubt: "unconfirmed" | "incomplete" | null;
   /** Null if the node stores nothing under the key. */
   readonly copy: CopySnapshot | null;
   /** Whether the node is an owner, and lacks a version that another node holds. */
@@ -65,10 +70,35 @@ export type ShopperResult =
     readonly values: readonly string[];
     /** Whether a fallback node counted towards the quorum. */
     readonly sloppy: boolean;
-    /** Whether a read has missed the last acknowledged write. */
+    /** Whether a read has missed an acknowledged write that some disk holds. */
     readonly isStale: boolean;
+    /** Null for a read, and for a delete that left nothing to store. */
+    readonly write: AcknowledgedWrite | null;
   }
   | { readonly ok: false; readonly code: string; readonly definite: boolean };
+
+/** A write that the cluster has acknowledged. `ledger.ts` updates its mutable fields after every action. */
+export interface AcknowledgedWrite {
+  readonly key: string;
+  /** Null for a delete. */
+  readonly value: string | null;
+  /** A write is `missing` if no disk holds it, but a paused node may have received it. `lost` is final. */
+  fate: "kept" | "missing" | "lost";
+  /** Whether all owners have held the write, or a write that replaces it, at the same time. */
+  hasReachedAllOwners: boolean;
+}
+
+/** A stale owner that was brought up to date, and the mechanism that did it. */
+export interface ReplicaRepair {
+  readonly node: string;
+  readonly by:
+    | "Read repair"
+    | "Hinted handoff"
+    | "Anti-entropy"
+    | "Backfill"
+    | "A write"
+    | "A delayed message";
+}
 
 /** The settings that the visitor has chosen. They persist from one action to the next. */
 export interface Controls {
@@ -83,14 +113,15 @@ export interface Controls {
 /** One action and its effects on one key. The narration and the goals of challenges are computed from this. */
 export interface Episode {
   readonly action: VisitorAction;
+  /** The settings before the action. */
   readonly controls: Controls;
   readonly before: ClusterSnapshot;
   readonly after: ClusterSnapshot;
-  readonly flights: readonly Flight[];
-  /** Null unless the action is a call. */
+  /** Null unless the action is a call for this key. */
   readonly ending: ShopperResult | null;
-  /** The value of an acknowledged write whose last copy this action has destroyed. */
-  readonly lost: string | null;
+  /** For each acknowledged write of the key, the owners that lacked it before the action. */
+  readonly lacking: readonly (readonly string[])[];
+  readonly repairs: readonly ReplicaRepair[];
 }
 
 export interface Narration {
@@ -112,8 +143,8 @@ export interface PlaygroundView {
   readonly carts: Record<ShopperName, readonly string[]>;
   /** One sentence for each action so far. */
   readonly story: readonly Narration[];
-  /** How many goals of the challenge are reached. */
-  readonly reached: number;
+  /** For each goal of the challenge, whether it is reached. */
+  readonly reached: readonly boolean[];
   readonly traceHash: number;
 }
 
@@ -130,10 +161,12 @@ export function sidesIn({ nodes }: ClusterSnapshot): [near: NodeSnapshot[], far:
   return [nodes.filter(({ isCutOff }) => !isCutOff), nodes.filter(({ isCutOff }) => isCutOff)];
 }
 
-/** Returns the owners that were stale before the action, and were brought up to date during it. */
-export function healedIn({ before, after }: Episode): string[] {
-  return ownersIn(after).filter(({ name, isStale, copy }) => {
-    const old = before.nodes.find((node) => node.name === name);
-    return old?.isStale && !isStale && copy !== null && JSON.stringify(old.copy) !== JSON.stringify(copy);
-  }).map(({ name }) => name);
+/** Returns the running nodes that a node can reach, including the node itself if it is running. */
+export function reachedFrom({ nodes }: ClusterSnapshot, entry: NodeSnapshot): NodeSnapshot[] {
+  return nodes.filter(({ state, isCutOff }) => state === "up" && isCutOff === entry.isCutOff);
+}
+
+/** Returns the node that a shopper talks to, as it was before the action. */
+export function entryOf(who: ShopperName, { before, controls: { via } }: Episode): NodeSnapshot {
+  return before.nodes.find(({ name }) => name === via[who])!;
 }

@@ -1,11 +1,13 @@
 /** The playground's simulated cluster: real nodes, an observer for each, and a clock that advances only on request. */
 
-import { preferenceList, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
+import type { StoredObject } from "../../../../actors/dynamo/object/object.ts";
+import { partitionOf, preferenceList, type Ring } from "../../../../actors/dynamo/ring/ring.ts";
 import { Client } from "../../../../net/client/client.ts";
 import { Cluster } from "../../../../net/test_cluster/cluster.ts";
 import { nodeName } from "../../../../net/test_cluster/instruments/indexes.ts";
 import { type Spoken, Tap } from "../../../../net/test_cluster/instruments/tap.ts";
 import type { Simulation } from "../../../../storage/env/simulated/simulation.ts";
+import { encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import { NODES } from "./actions.ts";
 import { NodeObserver } from "./observer.ts";
 import type { NodeSnapshot } from "./views.ts";
@@ -17,6 +19,15 @@ export const DELAY_MS = 2;
 
 export function majorityOf(n: number): number {
   return Math.floor(n / 2) + 1;
+}
+
+export function partitionOfKey(key: string): number {
+  return partitionOf(encodeUtf8(key), PARTITIONS);
+}
+
+/** The page's name for a machine of the simulator. The machines of the shoppers keep their names. */
+export function nodeOn(machine: string): string {
+  return machine.replace("node", "n");
 }
 
 /** The simulator's name for the machine of a node. */
@@ -31,8 +42,12 @@ export class PlaygroundWorld {
   readonly cutOff = new Set<string>();
   /** Called for each message when it is sent. */
   onMessage: (spoken: Spoken) => void = () => {};
+  /** Called whenever a node changes its copy of a key. */
+  onStore: (node: string, key: string) => void = () => {};
   cluster!: Cluster;
-  readonly #observers = NODES.map((name) => new NodeObserver(name, this.names));
+  readonly #observers = NODES.map((name) =>
+    new NodeObserver(name, this.names, (key) => this.onStore(name, key))
+  );
   #ring!: Ring;
   #tiles: string[][] = [];
 
@@ -72,9 +87,8 @@ export class PlaygroundWorld {
    * replicas had moved.
    */
   get tiles(): readonly (readonly string[])[] {
-    const { ring } = this;
-    this.#tiles = ring.owners.map((_, partition) => {
-      const owners = preferenceList(ring, partition).map(({ id }) => this.names.get(id)!);
+    this.#tiles = this.ring.owners.map((_, partition) => {
+      const owners = this.ownersOf(partition);
       const old = this.#tiles[partition] ?? [];
       const added = owners.filter((name) => !old.includes(name));
       return old.flatMap((name) => owners.includes(name) ? name : added.shift() ?? []).concat(added);
@@ -92,6 +106,19 @@ export class PlaygroundWorld {
     const isRunning = (node: string) =>
       this.observer(node).services !== null && this.stateOf(node) !== "dead";
     return NODES.filter((node) => members.includes(node) || isRunning(node));
+  }
+
+  /** The owners of a partition, in preference order. */
+  ownersOf(partition: number): string[] {
+    return preferenceList(this.ring, partition).map(({ id }) => this.names.get(id)!);
+  }
+
+  /** The copies of a key on all disks, including the hints. */
+  objectsOf(key: string): StoredObject[] {
+    return this.nodes.flatMap((node) => {
+      const observer = this.observer(node);
+      return [observer.object(key), ...observer.hints(key).map(({ object }) => object)];
+    }).filter((object) => object !== null);
   }
 
   observer(node: string): NodeObserver {

@@ -1,11 +1,12 @@
 /** The main view: a headline, the ring between the two shoppers, and collapsible detail panels next to it. */
 
 import { SHOPPERS } from "../core/actions.ts";
+import { CART } from "../core/cart.ts";
 import { CHALLENGES } from "../core/challenges.ts";
 import { describeFlights } from "../core/sentences.ts";
 import { ChallengeCard, NextGoal } from "./challenge.js";
 import { AntiEntropySwitch, AnyKey, ClusterButtons, Copies, NodeMenu, Quorums, Shopper } from "./controls.js";
-import { counted, html, useRef, useState } from "./dashboard.js";
+import { counted, html, useEffect, useRef, useState } from "./dashboard.js";
 import { MerkleTrees, Replicas, SupervisionTree } from "./insides.js";
 import { clip, Select } from "./parts.js";
 import { Transport, usePlayer } from "./player.js";
@@ -15,34 +16,63 @@ const PAPER = "https://www.allthingsdistributed.com/files/amazon-dynamo-sosp2007
 
 /** The guided tour. The page suggests the next step for as long as the visitor has followed all earlier ones. */
 const TOUR = [
-  { who: "Ann", kind: "put", text: "Click “Add bread”, and watch Ann’s write travel through the cluster." },
-  { who: "Bob", kind: "put", text: "Bob has not seen the bread. What if he adds an apple now?" },
+  {
+    who: "Ann",
+    kind: "put",
+    value: "milk, bread",
+    text: "Click “Add bread”, and watch Ann’s write travel through the cluster.",
+  },
+  {
+    who: "Bob",
+    kind: "put",
+    value: "milk, apple",
+    text: "Bob has not seen the bread. What if he adds an apple now?",
+  },
   { who: "Ann", kind: "get", text: "Let Ann read the cart." },
   { who: "Ann", kind: "put", text: "Let Ann merge the two carts." },
   { text: "Now kill an owner and keep shopping, or try the challenges." },
 ];
 
 function suggest({ challenge, actions }) {
-  const isFollowed = actions.every(({ who, kind }, index) =>
-    who === TOUR[index]?.who && kind === TOUR[index]?.kind
-  );
+  const isFollowed = actions.every((action, index) => {
+    const { who, kind, value = action.value } = TOUR[index] ?? {};
+    return action.key === CART && action.who === who && action.kind === kind && action.value === value;
+  });
   return challenge === null && isFollowed ? TOUR[actions.length] : undefined;
+}
+
+/** The node whose menu is open. Closing the menu, also with Escape, returns the focus to the node. */
+function useSelection() {
+  const [selected, onSelect] = useState(null);
+  const onClose = () => {
+    document.querySelector(".ring [aria-expanded=true]")?.focus({ preventScroll: true });
+    onSelect(null);
+  };
+  useEffect(() => {
+    const onKeyDown = ({ key, defaultPrevented }) => {
+      if (key === "Escape" && !defaultPrevented) onClose();
+    };
+    addEventListener("keydown", onKeyDown);
+    return () => removeEventListener("keydown", onKeyDown);
+  }, []);
+  return { selected, onSelect, onClose };
 }
 
 export function ClusterView({ session, onStart }) {
   const { view, run, act } = session;
   const player = usePlayer(session.beats);
-  const [selected, onSelect] = useState(null);
+  const { selected, onSelect, onClose } = useSelection();
   // Show the result of an action only after its animation has finished.
   const settled = useRef(view);
   if (!player.beat) settled.current = view;
   const { carts, story } = settled.current;
-  const reached = session.replayed === null ? settled.current.reached : 0;
   const { snapshot } = player.beat ?? view;
   const node = snapshot.nodes.find(({ name }) => name === selected);
   const challenge = CHALLENGES.find(({ name }) => name === run.challenge);
+  const reached = challenge?.goals.map((_, index) =>
+    session.replayed === null && Boolean(settled.current.reached[index])
+  );
   const tip = player.beat || session.pending > 0 ? undefined : suggest(run);
-  const onClose = () => onSelect(null);
   const drawShopper = (who) => {
     const suggested = tip?.who === who && tip.kind;
     return html`<${Shopper} ...${{ who, view, suggested, act }} seen=${carts[who]} />`;
@@ -92,13 +122,19 @@ function Headline({ session, challenge, tip, player: { beat, isPaused, showsBack
   const draw = (className, text, more) =>
     html`
       <div class=${`headline ${className}`} aria-live=${beat && !isPaused ? "off" : "polite"}>
-        <h1>${text.replaceAll(" = ", "\u00a0=\u00a0")}</h1>${more && html`<p>${more}</p>`}
+        <h1 tabindex="-1">${text.replaceAll(" = ", "\u00a0=\u00a0")}</h1>${more && html`<p>${more}</p>`}
       </div>
     `;
   if (session.replayed !== null) return draw("quiet", describeStart(session));
   if (beat) {
     const text = describeFlights(beat.flights) || "An actor has crashed …";
     return draw("quiet", text, isPaused && "Paused. Continue with Step or Play.");
+  }
+  if (challenge && session.view.snapshot.key !== CART) {
+    const showCart = () => session.act({ kind: "show", key: CART });
+    const note =
+      html`The goals are about the cart. <button class="plain" onClick=${showCart}>Show the cart</button>`;
+    return draw(last.tone, last.text, note);
   }
   const advice = showsBackground ? "Let time pass to see the gossip." : tip?.text;
   if (last) return draw(last.tone, last.text, advice);
@@ -107,7 +143,8 @@ function Headline({ session, challenge, tip, player: { beat, isPaused, showsBack
 }
 
 function Details({ session, snapshot, story }) {
-  const { view: { keys, controls: { n, r, w, hasAntiEntropy } }, act, showKey } = session;
+  const { view: { keys, controls: { n, r, w, hasAntiEntropy } }, act } = session;
+  const showKey = (key) => act({ kind: "show", key });
   const cluster = session.run.challenge === null
     ? Copies({ n, onChoose: (n) => session.start({ n }) })
     : html`<p class="quiet">Leave the challenge to change N.</p>`;

@@ -29,25 +29,17 @@ export function Shopper({ who, view: { carts, controls, snapshot: { nodes } }, s
 export function NodeMenu({ node: { name, state, isCutOff }, act, onClose }) {
   const menu = useRef();
   useEffect(() => menu.current.querySelector("button").focus({ preventScroll: true }), [name]);
-  const close = () => {
-    document.getElementById(name).focus({ preventScroll: true });
-    onClose();
-  };
   const item = (label, kind) => {
     const choose = () => {
-      close();
+      onClose();
       act({ kind, node: name });
     };
     return html`<button class=${
       ["kill", "restart"].includes(kind) ? "main" : ""
     } onClick=${choose}>${label}</button>`;
   };
-  const onKeyDown = ({ key }) => {
-    if (key === "Escape") close();
-  };
   return html`
-    <div class="menu" ref=${menu} role="group" aria-label=${`Actions for ${name}`}
-      onKeyDown=${onKeyDown}>
+    <div class="menu" ref=${menu} role="group" aria-label=${`Actions for ${name}`}>
       ${state === "dead" ? item(`Restart ${name}`, "restart") : item(`Kill ${name}`, "kill")}
       ${state === "up" && item("Pause", "pause")}
       ${state === "paused" && item("Resume", "resume")}

@@ -8,6 +8,8 @@ import { StepPicture } from "./step_picture.js";
 /** Experiments patch denamo's methods, so they must not share a worker with the playground's cluster. */
 const simulator = new Simulator();
 
+const LIST = { view: "experiments" };
+
 /** Returns the `result` or the `error` of a call, and neither while it runs. */
 function useCall(method, argument) {
   const [reply, setReply] = useState({});
@@ -17,39 +19,40 @@ function useCall(method, argument) {
   return reply;
 }
 
-export function Experiments() {
-  const { result: experiments = [] } = useCall("listExperiments");
-  const [index, setIndex] = useState(null);
-  useEffect(() => {
-    scrollTo(0, 0);
-    if (index !== null) return () => simulator.cancel();
-  }, [index]);
-  if (index !== null) {
-    return html`<${Experiment} experiment=${experiments[index]} onBack=${() => setIndex(null)} />`;
-  }
+export function Experiments({ session }) {
+  const { result: experiments } = useCall("listExperiments");
+  if (!experiments) return html`<main class="sheet" aria-busy="true" />`;
+  const experiment = experiments.find(({ name }) => name === session.place.experiment);
+  if (experiment) return html`<${Experiment} key=${experiment.name} ...${{ experiment, session }} />`;
+  const open = (index) => session.go({ ...LIST, experiment: experiments[index].name });
   const cards = experiments.map(({ question, section }) => ({ title: question, note: section }));
   return html`
-    <${Gallery} title="Experiments" cards=${cards} onChoose=${setIndex}
+    <${Gallery} title="Experiments" cards=${cards} onChoose=${open}
       lead="Guess first. Then a naive store and denamo take the same steps, side by side." />
   `;
 }
 
-function Experiment({ experiment, onBack }) {
+/** The guess, the step and the settings are part of the session's place, so that the address restores them. */
+function Experiment({ experiment, session }) {
   const { name, section, question, flags, guess: { choices } } = experiment;
-  const [settings, setSettings] = useState({});
-  const [guess, setGuess] = useState(null);
-  const line = Object.entries(settings).filter(([, text]) => text !== "").map(([flag, text]) =>
-    `--${flag}=${text}`
-  );
+  const { place } = session;
+  const guess = choices.find((_, index) => String(index) === place.guess) ?? null;
+  const setGuess = (choice) => session.amend({ ...place, guess: String(choices.indexOf(choice)) });
+  const onStep = (step) => session.amend({ ...place, step: String(step) });
+  const onBack = () => session.go(LIST);
+  const line = Object.keys(flags).map((flag) => `--${flag}`).filter((flag) => place[flag])
+    .map((flag) => `${flag}=${place[flag]}`);
+  useEffect(() => () => simulator.cancel(), []);
   const { result: asked, error } = useCall("askQuestion", { name, line });
   const drawFlag = ([flag, { help, shown = "" }]) => {
     const onChange = ({ target }) => {
-      setGuess(null);
-      setSettings({ ...settings, [flag]: target.value.trim() });
+      const { guess: _guess, step: _step, ...kept } = place;
+      session.amend({ ...kept, [`--${flag}`]: target.value.trim() });
     };
     return html`
       <label class="flag">
-        <code>--${flag}</code><input defaultValue=${shown} onChange=${onChange} /><small>${help}</small>
+        <code>--${flag}</code><input defaultValue=${place[`--${flag}`] ?? shown} onChange=${onChange} />
+        <small>${help}</small>
       </label>
     `;
   };
@@ -57,22 +60,25 @@ function Experiment({ experiment, onBack }) {
   return html`
     <main class="sheet experiment">
       <header><button class="plain" onClick=${onBack}>← All experiments</button><small>${section}</small></header>
-      <h1>${question}</h1>
+      <h1 tabindex="-1">${question}</h1>
       <p class=${error ? "lead bad" : "lead"}>${error?.message ?? asked}</p>
       <${Choice} className="guesses" label="Your guess" options=${choices} value=${guess} onChoose=${setGuess} />
       ${fields.length > 0 && html`<details><summary>Change the settings</summary>${fields}</details>`}
-      ${guess !== null && !error && html`<${Steps} ...${{ experiment, line, guess }} />`}
+      ${guess !== null && !error && html`
+        <${Steps} key=${String(line)} ...${{ experiment, line, guess, onStep }}
+          step=${Number(place.step)} />
+      `}
     </main>
   `;
 }
 
-function Steps({ experiment, line, guess }) {
+function Steps({ experiment, line, guess, step, onStep }) {
   const { result, error } = useCall("playExperiment", { name: experiment.name, line });
-  const [index, setIndex] = useState(0);
   if (!result) {
     return html`<p class="lead" role="status">${error?.message ?? "The clusters are running …"}</p>`;
   }
   const { steps } = result.columns[0];
+  const index = Number.isInteger(step) && step >= 0 && step <= steps.length ? step : 0;
   const isEnd = index === steps.length;
   const answer = experiment.guess.choices[result.right] ?? "none of the choices";
   const verdict = `${answer === guess ? "You guessed right" : "The answer is"}: ${answer}.`;
@@ -91,11 +97,11 @@ function Steps({ experiment, line, guess }) {
   return html`
     <section class="steps">
       <header>
-        <h2 aria-live="polite">${isEnd ? verdict : steps[index].caption}</h2>
+        <h2 tabindex="-1" aria-live="polite">${isEnd ? verdict : steps[index].caption}</h2>
         <div class="row">
           <small>${index + 1} of ${steps.length + 1}</small>
-          <button disabled=${index === 0} onClick=${() => setIndex(index - 1)}>Back</button>
-          <button class="main" disabled=${isEnd} onClick=${() => setIndex(index + 1)}>Next</button>
+          <button disabled=${index === 0} onClick=${() => onStep(index - 1)}>Back</button>
+          <button class="main" disabled=${isEnd} onClick=${() => onStep(index + 1)}>Next</button>
         </div>
       </header>
       <div class="columns">${result.columns.map(drawColumn)}</div>

@@ -109,7 +109,7 @@ export function SupervisionTree({ node: { name: node, state, actors }, act, onCl
     : `The node is ${state}.`;
   return html`
     <section class="card supervision">
-      <header><h2>Inside ${node}</h2><button class="plain" onClick=${onClose}>Close</button></header>
+      <header><h2 tabindex="-1">Inside ${node}</h2><button class="plain" onClick=${onClose}>Close</button></header>
       <p class="quiet">${advice}</p>
       <div>
         <h3>supervisor</h3>

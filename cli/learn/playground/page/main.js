@@ -5,19 +5,19 @@ import { Challenges } from "./challenge.js";
 import { ClusterView, describeStart } from "./cluster.js";
 import { html, render, useEffect, useState } from "./dashboard.js";
 import { Experiments } from "./experiments.js";
+import { closeDetailsOnEscape, keepFocus } from "./keyboard.js";
 import { Choice } from "./parts.js";
 import { Session } from "./session.js";
 
-const TABS = ["Playground", "Challenges", "Experiments"];
+/** The place of each tab. */
+const TABS = { Playground: {}, Challenges: { view: "challenges" }, Experiments: { view: "experiments" } };
 const ICON = document.querySelector("link[rel=icon]").href;
 
 function Page({ session }) {
-  const [tab, setTab] = useState("Playground");
-  useEffect(() => void scrollTo(0, 0), [tab, session.run.challenge]);
-  const onStart = (challenge) => {
-    session.start({ challenge, n: FIRST_RUN.n });
-    setTab("Playground");
-  };
+  const { place, run } = session;
+  const tab = Object.keys(TABS).find((name) => TABS[name].view === place.view) ?? "Playground";
+  useEffect(() => void scrollTo(0, 0), [tab, place.experiment, run.challenge]);
+  const onStart = (challenge) => session.start({ challenge, n: FIRST_RUN.n });
   const playground = session.view
     ? html`<${ClusterView} ...${{ session, onStart }} />`
     : html`<main class="starting" aria-busy=${session.pending > 0}>${
@@ -26,13 +26,14 @@ function Page({ session }) {
   return html`
     <header class="top">
       <strong><img src=${ICON} alt="" />denamo</strong>
-      <${Choice} className="tabs" label="Views" options=${TABS} value=${tab} onChoose=${setTab} />
+      <${Choice} className="tabs" label="Views" options=${Object.keys(TABS)} value=${tab}
+        onChoose=${(name) => session.go(TABS[name])} />
       ${tab === "Playground" && html`<${RunButtons} session=${session} />`}
     </header>
     ${session.problem && html`<p class="problem" role="alert">${session.problem}</p>`}
     ${tab === "Playground" && playground}
     ${tab === "Challenges" && html`<${Challenges} onStart=${onStart} />`}
-    ${tab === "Experiments" && html`<${Experiments} />`}
+    ${tab === "Experiments" && html`<${Experiments} session=${session} />`}
   `;
 }
 
@@ -56,8 +57,9 @@ function RunButtons({ session }) {
   `;
 }
 
-const session = new Session(() =>
-  render(html`<${Page} session=${session} />`, document.getElementById("page"))
-);
+const page = document.getElementById("page");
+const session = new Session(() => render(html`<${Page} session=${session} />`, page));
+keepFocus(page);
+closeDetailsOnEscape(page);
 addEventListener("hashchange", () => session.openLink());
 session.openLink();

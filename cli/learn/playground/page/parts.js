@@ -75,22 +75,24 @@ export function Switch({ label, isOn, onSwitch }) {
     onSwitch(!isOn)}>${label}</button>`;
 }
 
-/** A page of cards, of which the visitor chooses one. A card has a `title`, a `note`, and maybe a `text`. */
+/** A page of cards to choose from. A card has a `title` and a `note`, and may have `text` and `isSolved`. */
 export function Gallery({ title, lead, cards, onChoose }) {
-  const card = ({ title, text, note }, index) =>
+  const card = ({ title, text, note, isSolved }, index) =>
     html`
-      <li>
+      <li class=${isSolved ? "reached" : ""}>
         <button onClick=${() => onChoose(index)}>
-          <span class="number">${index + 1}</span>
+          <span class="number">${isSolved ? "✓" : index + 1}</span>
           <strong>${title}</strong>
           ${text && html`<span>${text}</span>`}
-          <small>${note}</small>
+          <small>${isSolved && html`
+            <b class="good">Solved</b> ·
+          `}${note}</small>
         </button>
       </li>
     `;
   return html`
     <main class="sheet">
-      <h1>${title}</h1>
+      <h1 tabindex="-1">${title}</h1>
       <p class="lead">${lead}</p>
       <ol class="gallery">${cards.map(card)}</ol>
     </main>

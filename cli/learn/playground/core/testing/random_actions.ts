@@ -4,7 +4,7 @@ import { actionSchema, NODES, SHOPPERS, type VisitorAction } from "../actions.ts
 
 const KINDS = [
   ...["put", "get", "delete", "increment", "move", "quorum", "antiEntropy", "wait", "crash", "add", "remove"],
-  ...["pause", "resume", "cut", "heal", "kill", "wipe", "restart"],
+  ...["pause", "resume", "cut", "heal", "kill", "wipe", "restart", "show"],
 ];
 
 /** Draws an action of each of these kinds. Default: one of every kind. */
