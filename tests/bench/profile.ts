@@ -23,12 +23,14 @@ export function selfTimes(
   { nodes, samples, timeDeltas }: Profile,
   nameOf: (frame: CallFrame) => string = functionOf,
 ): { name: string; share: number }[] {
-  const names = new Map(nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
+  // A process that profiles itself spends time in the inspector when the profiler starts.
+  const counted = nodes.filter(({ callFrame }) => !callFrame.url.endsWith("/inspector.js"));
+  const names = new Map(counted.map(({ id, callFrame }) => [id, nameOf(callFrame)]));
   const times = new Map<string, number>();
   let total = 0;
   samples.forEach((id, index) => {
-    const name = names.get(id)!;
-    if (name === "(idle)") return;
+    const name = names.get(id);
+    if (name === undefined || name === "(idle)") return;
     const us = Math.max(0, timeDeltas[index] ?? 0);
     times.set(name, (times.get(name) ?? 0) + us);
     total += us;
@@ -51,7 +53,11 @@ export function folderOf({ functionName, url }: CallFrame): string {
 export function hottest(directory: string, count = 40): string {
   const file = [...Deno.readDirSync(directory)].find(({ name }) => name.endsWith(".cpuprofile"));
   if (!file) return "there is no profile: the node did not end by itself\n";
-  const profile: Profile = JSON.parse(Deno.readTextFileSync(`${directory}/${file.name}`));
+  return describeProfile(JSON.parse(Deno.readTextFileSync(`${directory}/${file.name}`)), count);
+}
+
+/** The `count` functions that took the most time, after half as many folders, one per line. */
+export function describeProfile(profile: Profile, count: number): string {
   const listed = [selfTimes(profile, folderOf).slice(0, count / 2), selfTimes(profile).slice(0, count)];
   return listed.map((times) =>
     times.map(({ name, share }) => `${(share * 100).toFixed(1).padStart(5)} %  ${name}\n`).join("")

@@ -147,6 +147,34 @@ export function cpuMsOf(systems: readonly Processes[]): number {
   return systems.flatMap(({ pids }) => pids).reduce((sum, pid) => sum + readCpuTimes(pid).ownMs, 0);
 }
 
+/**
+ * Returns a function that tells the CPU time from now on of a system, and of the children of this process that end
+ * meanwhile. Unlike {@link cpuMsOf}, it is exact enough for a turn of 100 ms, but it misses threads that end.
+ */
+export function startCpuMeter(system: Processes): () => number {
+  const threadsBefore = cpuMsByThread(system);
+  const childrenBeforeMs = readCpuTimes(Deno.pid).childrenMs;
+  return () => {
+    let totalMs = readCpuTimes(Deno.pid).childrenMs - childrenBeforeMs;
+    for (const [thread, cpuMs] of cpuMsByThread(system)) totalMs += cpuMs - (threadsBefore.get(thread) ?? 0);
+    return totalMs;
+  };
+}
+
+function cpuMsByThread({ pids }: Processes): Map<string, number> {
+  const times = new Map<string, number>();
+  for (const pid of pids) {
+    for (const { name } of Deno.readDirSync(`/proc/${pid}/task`)) {
+      try {
+        times.set(name, parseInt(Deno.readTextFileSync(`/proc/${pid}/task/${name}/schedstat`)) / 1e6);
+      } catch {
+        // The thread has ended since the directory was listed.
+      }
+    }
+  }
+  return times;
+}
+
 /** Waits until a system has done its background work, but at most {@link IDLE_TIMEOUT_MS}. */
 export async function awaitIdle(system: Processes): Promise<void> {
   for (let waitedMs = 0; waitedMs < IDLE_TIMEOUT_MS; waitedMs += IDLE.periodMs) {
