@@ -70,7 +70,7 @@ export class DeadRanges {
     const range = ranges[at];
     if (range === undefined || compareBytes(range.first, key) > 0) return;
     const rest: DeadRange[] = [];
-    if (compareBytes(range.first, key) < 0) rest.push({ ...range, last: keyBefore(key)! });
+    if (compareBytes(range.first, key) < 0) rest.push({ ...range, last: keyBefore(key)!.slice() });
     if (compareBytes(key, range.last) < 0) rest.push({ ...range, first: justAfter(key) });
     ranges.splice(at, 1, ...rest);
     this.#keep(partition, ranges);

@@ -6,6 +6,10 @@
 
 import { afterPrefix, concatBytes } from "../util/bytes.ts";
 import { LIMITS } from "../util/limits.ts";
+import { Slab } from "../util/slab.ts";
+
+/** Memory for padded keys. Every listing needs several. */
+const slab = new Slab(64 * 1024, LIMITS.storedKeyBytes);
 
 /** The smallest key that is greater than `key`. */
 export function justAfter(key: Uint8Array): Uint8Array {
@@ -14,7 +18,8 @@ export function justAfter(key: Uint8Array): Uint8Array {
 
 /** The greatest possible key that is less than `key`; null if there is none. */
 export function keyBefore(key: Uint8Array): Uint8Array | null {
-  const last = key.at(-1)!;
+  const last = key.at(-1);
+  if (last === undefined) return null;
   if (last === 0) return key.length === 1 ? null : key.slice(0, -1);
   const before = key.slice();
   before[key.length - 1] = last - 1;
@@ -26,9 +31,9 @@ export function keyAfter(key: Uint8Array): Uint8Array | null {
   return key.length < LIMITS.storedKeyBytes ? justAfter(key) : afterPrefix(key);
 }
 
-/** The greatest possible key that begins with these bytes. */
+/** The greatest possible key that begins with these bytes. Copy it if you keep it for long. */
 export function filledUp(bytes: Uint8Array): Uint8Array {
-  const key = new Uint8Array(LIMITS.storedKeyBytes).fill(0xff);
+  const key = slab.take(LIMITS.storedKeyBytes).fill(0xff);
   key.set(bytes.subarray(0, key.length));
   return key;
 }

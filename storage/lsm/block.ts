@@ -17,7 +17,7 @@
 import { ByteWriter } from "../util/byte_writer.ts";
 import { putVarint, u32At, varintAt, varintBytes } from "../util/bytes.ts";
 import { REMOVED } from "./cursor.ts";
-import { compareKeys, TABLE_KEY_BYTES } from "./table_key.ts";
+import { compareKeys, longKeyBuffer, shortKeyBuffer, TABLE_KEY_BYTES } from "./table_key.ts";
 
 function entriesEnd(bytes: Uint8Array, to: number): number {
   return to - 4 - 4 * u32At(bytes, to - 4);
@@ -78,11 +78,13 @@ export function findInBlock(
   return -1;
 }
 
+const NO_BLOCK = new Uint8Array(0);
+
 /** Reads the entries of a block in order. The fields describe the current entry, as in a `Cursor`. */
 export class BlockIterator {
-  readonly key: Uint8Array = new Uint8Array(TABLE_KEY_BYTES);
+  key: Uint8Array = shortKeyBuffer();
   keyBytes = 0;
-  bytes: Uint8Array = new Uint8Array(0);
+  bytes: Uint8Array = NO_BLOCK;
   recordAt = 0;
   recordBytes = 0;
   #at = 0;
@@ -110,7 +112,7 @@ export class BlockIterator {
 
   /** Go to the next entry of the block. Returns false if there is none. */
   next(): boolean {
-    const { bytes, key } = this;
+    const { bytes } = this;
     let at = this.#at;
     if (at >= this.#end) return false;
     const shared = varintAt(bytes, at);
@@ -118,6 +120,8 @@ export class BlockIterator {
     const length = varintAt(bytes, at);
     at += varintBytes(length);
     const keyBytes = shared + length;
+    if (keyBytes > this.key.length) this.key = longKeyBuffer(this.key);
+    const { key } = this;
     for (let i = shared; i < keyBytes; i++) key[i] = bytes[at++]!;
     const tag = varintAt(bytes, at);
     at += varintBytes(tag);

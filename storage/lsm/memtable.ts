@@ -14,7 +14,7 @@ import { KeyIndex } from "../keys/key_index.ts";
 import type { SortedRun } from "../keys/key_order.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { type Cursor, REMOVED } from "./cursor.ts";
-import { PARTITION_BYTES, TABLE_KEY_BYTES } from "./table_key.ts";
+import { longKeyBuffer, PARTITION_BYTES, shortKeyBuffer } from "./table_key.ts";
 
 /** Marks an entry as a removed key. The memtable stores this flag in the entry's otherwise unused `segment` field. */
 const IS_REMOVED = 1;
@@ -137,7 +137,7 @@ export class Memtable {
 }
 
 class MemtableCursor implements Cursor {
-  readonly key = new Uint8Array(TABLE_KEY_BYTES);
+  key = shortKeyBuffer();
   valid = false;
   recordAt = 0;
   keyBytes = 0;
@@ -179,9 +179,10 @@ class MemtableCursor implements Cursor {
     const entry = sorted[this.reverse ? to - 1 - this.#passed : from + this.#passed]!;
     const bytes = arena.bytes(entry);
     const keyAt = arena.keyAt(entry);
-    const { key } = this;
     const partition = arena.partition(entry);
     const length = arena.keyBytes(entry);
+    if (PARTITION_BYTES + length > this.key.length) this.key = longKeyBuffer(this.key);
+    const { key } = this;
     key[0] = partition >>> 8;
     key[1] = partition;
     for (let i = 0; i < length; i++) key[PARTITION_BYTES + i] = bytes[keyAt + i]!;

@@ -9,14 +9,14 @@ import { BlockIterator } from "./block.ts";
 import type { Cursor } from "./cursor.ts";
 import type { BlockIndex } from "./index.ts";
 import type { Table } from "./table.ts";
-import { compareKeys, type TableKeyRange } from "./table_key.ts";
+import { compareKeys, cursorSlab, type TableKeyRange } from "./table_key.ts";
 import { firstReaching, type TableMeta } from "./version.ts";
 
 /** A cursor reads several consecutive blocks at once, up to this many bytes. */
 const READ_AHEAD_BYTES = 64 * 1024;
 /** A cursor's read-ahead grows by this factor with each disk read. It starts small to keep short scans cheap. */
 const AHEAD_GROWTH = 4;
-const NO_KEY: Uint8Array = new Uint8Array(0);
+const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 /** A range of keys that cannot be read, because a table is damaged. */
 export interface Hole extends TableKeyRange {
@@ -45,7 +45,7 @@ export class TableCursor extends BlockIterator implements Cursor {
   readonly #blocks: Generator<Uint8Array, void, void>;
 
   /** The cursor begins at the first key that is not less than `from`. @throws {EngineError} `corrupt`, `io` */
-  constructor(tables: readonly TableMeta[], reading: Reading, from = NO_KEY, fromBytes = from.length) {
+  constructor(tables: readonly TableMeta[], reading: Reading, from = NO_BYTES, fromBytes = from.length) {
     super();
     this.#blocks = readBlocks(this, tables, reading, from, fromBytes, false);
     const first = this.#blocks.next().value;
@@ -68,9 +68,9 @@ export class TableCursor extends BlockIterator implements Cursor {
 export class ReverseTableCursor implements Cursor {
   valid = false;
   sequence = 0;
-  key = NO_KEY;
+  key = NO_BYTES;
   keyBytes = 0;
-  bytes = NO_KEY;
+  bytes = NO_BYTES;
   recordAt = 0;
   recordBytes = 0;
   readonly #blocks: Generator<Uint8Array, void, void>;
@@ -162,7 +162,7 @@ function createBlockReader(
   aheadBytes: number,
   reverse: boolean,
 ): (offset: number, sizeBytes: number, stop?: number) => Uint8Array {
-  let chunk = new Uint8Array(0);
+  let chunk = NO_BYTES;
   let from = 0;
   let to = 0;
   return (offset, sizeBytes, stop = reverse ? 0 : Infinity) => {
@@ -176,7 +176,7 @@ function createBlockReader(
       const wanted = Math.max(sizeBytes, Math.min(aheadBytes, roomBytes));
       const begin = reverse ? offset + sizeBytes - wanted : offset;
       aheadBytes = Math.min(READ_AHEAD_BYTES, aheadBytes * AHEAD_GROWTH);
-      if (chunk.length < wanted) chunk = new Uint8Array(wanted);
+      if (chunk.length < wanted) chunk = cursorSlab.take(wanted);
       table.read(chunk.subarray(0, wanted), begin);
       from = begin;
       to = begin + wanted;

@@ -6,9 +6,28 @@
  */
 
 import { LIMITS } from "../util/limits.ts";
+import { Slab } from "../util/slab.ts";
 
 export const PARTITION_BYTES = 2;
 export const TABLE_KEY_BYTES: number = PARTITION_BYTES + LIMITS.storedKeyBytes;
+
+/** A cursor's buffer for its key has this size until it meets a longer key. */
+const SHORT_KEY_BYTES = 128;
+
+/** Memory for the first buffers of cursors, because a listing opens a cursor in each of hundreds of partitions. */
+export const cursorSlab: Slab = new Slab(64 * 1024, 8 * 1024);
+
+/** Returns a buffer for the current key of a cursor. Replace it by {@link longKeyBuffer} if a key does not fit. */
+export function shortKeyBuffer(): Uint8Array {
+  return cursorSlab.take(SHORT_KEY_BYTES);
+}
+
+/** Returns a buffer that fits every table key, and begins with the bytes of `short`. */
+export function longKeyBuffer(short: Uint8Array): Uint8Array {
+  const long = new Uint8Array(TABLE_KEY_BYTES);
+  long.set(short);
+  return long;
+}
 
 /** A range of table keys, from `from` (inclusive) to `to` (exclusive). */
 export interface TableKeyRange {
@@ -21,7 +40,8 @@ export function writeTableKey(into: Uint8Array, partition: number, key: Uint8Arr
   into[0] = partition >>> 8;
   into[1] = partition;
   const length = key.length;
-  for (let i = 0; i < length; i++) into[PARTITION_BYTES + i] = key[i]!;
+  if (length > SHORT_KEY_BYTES) into.set(key, PARTITION_BYTES);
+  else for (let i = 0; i < length; i++) into[PARTITION_BYTES + i] = key[i]!;
   return PARTITION_BYTES + length;
 }
 
