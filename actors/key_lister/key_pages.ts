@@ -6,8 +6,6 @@ import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { chooseWinner } from "../dynamo/object/winner.ts";
-import { decodeDigest, isWithin } from "../dynamo/merkle/digest.ts";
-import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { StoreListing } from "../messages/tree_protocol.ts";
 import { compareBytes, equalBytes } from "../../storage/util/bytes.ts";
 import {
@@ -22,7 +20,7 @@ import {
  * A page of keys from one owner of a partition, in order. Each key comes with the hash of its object, and optionally
  * the object itself.
  */
-export type OwnerPage = Omit<StoreListing, "ok">;
+export type OwnerPage = Omit<StoreListing, "ok" | "neededBytes">;
 
 /** The answers of several owners for one key. */
 export interface MergedKey {
@@ -31,6 +29,8 @@ export interface MergedKey {
   readonly objects: readonly EncodedObject[];
   /** Whether all owners in the quorum listed the key with the same hash. */
   readonly isAgreed: boolean;
+  /** Whether a version of the key is known only by its hash. */
+  readonly lacksObject: boolean;
 }
 
 /** A key that exists, with the values that a reader gets. */
@@ -47,19 +47,52 @@ export interface KeyBatch<K> {
   readonly next: Uint8Array | null;
 }
 
-const MAX_AT_ONCE = 16;
+/** The keys that a read of several partitions has found. */
+export interface PartitionBatches<K> {
+  /** The keys by partition. A partition that is not in the map has no keys in the range that was read. */
+  readonly parts: ReadonlyMap<number, KeyBatch<K>>;
+  /** All partitions were read only up to this key. Null unless the owners have merged their partitions. */
+  readonly next: Uint8Array | null;
+  /** This partition and all later ones were not read. `Infinity` if all partitions were read. */
+  readonly end: number;
+}
 
-/** Whether a replica's copy of a partition was complete both before and after the replica answered a listing. */
-export function isComplete(before: ReadAnswer, after: ReadAnswer): boolean {
-  return before.ok && after.ok;
+/** The rest of a range that has no more keys. */
+export const NOTHING: KeyBatch<never> = { keys: [], next: null };
+
+/** Returns the key that comes first in the direction of a listing; null if there is none. */
+export function earliest(keys: readonly (Uint8Array | null)[], reverse = false): Uint8Array | null {
+  return keys.filter((key) => key !== null).sort(orderOf(reverse))[0] ?? null;
+}
+
+function orderOf(reverse: boolean): (a: Uint8Array, b: Uint8Array) => number {
+  return reverse ? (a, b) => compareBytes(b, a) : compareBytes;
+}
+
+/** Sorts the keys of several batches into one, up to the batch that ends first. Keeps duplicates. */
+export function interleave<K extends { readonly key: Uint8Array }>(
+  parts: readonly KeyBatch<K>[],
+  reverse = false,
+): KeyBatch<K> {
+  const compare = orderOf(reverse);
+  const next = earliest(parts.map((part) => part.next), reverse);
+  const keys = parts.flatMap(({ keys }) => keys).filter(({ key }) =>
+    next === null || compare(key, next) <= 0
+  );
+  return { keys: keys.sort((a, b) => compare(a.key, b.key)), next };
+}
+
+/** Returns the keys of all partitions in one ordered list. */
+export function inKeyOrder<K extends { readonly key: Uint8Array }>(
+  { parts, next }: PartitionBatches<K>,
+  reverse = false,
+): KeyBatch<K> {
+  return interleave([...parts.values(), { keys: [], next }], reverse);
 }
 
 /** Merges the owners' pages of keys, up to the page that ends first. Later keys are not yet known from all owners. */
 export function mergePages(pages: readonly OwnerPage[], reverse = false): KeyBatch<MergedKey> {
-  const compare = (a: Uint8Array, b: Uint8Array) => reverse ? compareBytes(b, a) : compareBytes(a, b);
-  const [next = null] = pages.map((page) => page.next).filter((end) => end !== null).sort(compare);
-  const all = pages.flatMap(({ keys }) => keys).filter(({ key }) => next === null || compare(key, next) <= 0)
-    .sort((a, b) => compare(a.key, b.key));
+  const { keys: all, next } = interleave(pages, reverse);
   const keys: MergedKey[] = [];
   for (let from = 0, to = 0; from < all.length; from = to) {
     const { key, hash } = all[from]!;
@@ -67,7 +100,8 @@ export function mergePages(pages: readonly OwnerPage[], reverse = false): KeyBat
     const copies = all.slice(from, to);
     const isAgreed = copies.length === pages.length && copies.every((copy) => equalBytes(copy.hash, hash));
     const objects = copies.flatMap(({ object }) => object ? [object] : []);
-    keys.push({ key, objects: isAgreed ? objects.slice(0, 1) : objects, isAgreed });
+    const versions = isAgreed ? 1 : copies.length;
+    keys.push({ key, objects: objects.slice(0, versions), isAgreed, lacksObject: objects.length < versions });
   }
   return { keys, next };
 }
@@ -129,11 +163,8 @@ export function keepWinners(part: KeyBatch<MergedKey>, wallMs: number | null): K
  * that a user may access can overlap.
  */
 export function mergeRanges(parts: readonly KeyBatch<StoredName>[]): KeyBatch<StoredName> {
-  const [next = null] = parts.flatMap((part) => part.next ?? []).sort(compareBytes);
-  const keys = parts.flatMap(({ keys }) => keys).filter(({ key }) => isWithin(key, next))
-    .sort((a, b) => compareBytes(a.key, b.key))
-    .filter(({ key }, at, all) => at === 0 || !equalBytes(all[at - 1]!.key, key));
-  return { keys, next };
+  const { keys, next } = interleave(parts);
+  return { keys: keys.filter(({ key }, at) => at === 0 || !equalBytes(keys[at - 1]!.key, key)), next };
 }
 
 /** Truncates a page before the entry that would take it over `LIST_PAGE_BYTES`. The first entry is always kept. */
@@ -165,16 +196,9 @@ export function joined<K extends { readonly key: Uint8Array }>(
 }
 
 /**
- * How many partitions to read next in parallel. The listing has found `found` keys in `scanned` partitions,
- * and needs `missing` more keys. Estimates how many partitions hold that many keys, but caps the estimate at
- * twice `scanned` and at `MAX_AT_ONCE`. The result is at least 1.
+ * Estimates how many partitions hold `missing` keys, if a listing has found `found` keys in `scanned` partitions. The
+ * result is at least 1, and `Infinity` if partitions were scanned and all were empty.
  */
 export function lookahead(scanned: number, found: number, missing: number): number {
-  const expected = found === 0 ? Infinity : Math.ceil(missing * scanned / found);
-  return Math.max(1, Math.min(expected, 2 * scanned, MAX_AT_ONCE));
-}
-
-/** Whether all these owners say that the partition has no keys. A digest is null if its owner cannot tell. */
-export function isEmpty(digests: readonly (Uint8Array | null)[]): boolean {
-  return digests.every((digest) => digest !== null && decodeDigest(digest).keys === 0);
+  return scanned === 0 ? 1 : Math.max(1, Math.floor(missing * scanned / found));
 }

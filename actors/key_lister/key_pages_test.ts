@@ -205,8 +205,7 @@ Deno.test("listing: page by page, all keys of all partitions are returned in ord
 
 Deno.test("listing: the fewer keys the partitions have, the more partitions are read at the same time", () => {
   assertEquals(lookahead(0, 0, 1000), 1);
-  assertEquals(lookahead(1, 0, 1000), 2);
-  assertEquals(lookahead(100, 0, 1000), 16);
-  assertEquals(lookahead(4, 400, 600), 6);
+  assertEquals(lookahead(1, 0, 1000), Infinity);
+  assertEquals(lookahead(4, 400, 650), 6);
   assertEquals(lookahead(4, 400, 10), 1);
 });

@@ -55,20 +55,29 @@ export function rangeOf(prefix: Uint8Array): KeyRange {
 }
 
 /**
- * Returns the range that a `list` request still has to read, in the requested direction; null if it is empty. This is
- * the range of the prefix, narrowed by `from`, `to` and the cursor.
+ * Returns the ranges that a `list` request still has to read, in the requested direction. They cover the keys of the
+ * prefix, narrowed by `from`, `to` and the cursor. There are two only if the reserved keys lie within the prefix.
  */
-export function listRange(
-  { prefix, from, to, cursor, reverse, database }: Omit<ListRequest, "limit" | "timeoutMs">,
-): KeyRange | null {
-  const before = (key: Cut) => key && keyBefore(storedKeyOf(key, database));
-  const bounds = { after: before(from), upTo: before(to) };
-  const rest = reverse
-    ? { after: null, upTo: before(cursor) }
-    : { after: cursor && storedKeyOf(cursor, database), upTo: null };
-  const range = both(rangeOf(storedKeyOf(prefix, database)), both(bounds, rest));
-  if (!hasRoom(range)) return null;
-  return reverse ? reversed(range) : range;
+export function listRanges(
+  { prefix, from, to, cursor, reverse, database = 0 }: Omit<ListRequest, "limit" | "timeoutMs">,
+): readonly KeyRange[] {
+  const stored = (key: Cut) => key && storedKeyOf(key, database);
+  let ranges = rangesAfter(prefix, !reverse && cursor?.length ? stored(cursor) : null, database);
+  const start = stored(from);
+  if (start !== null) ranges = ranges.map((range) => both(range, { after: keyBefore(start), upTo: null }));
+  for (const end of [stored(to), reverse ? stored(cursor) : null]) {
+    if (end === null) continue;
+    const upTo = keyBefore(end);
+    if (upTo === null) return [];
+    ranges = ranges.map((range) => both(range, { after: null, upTo }));
+  }
+  ranges = ranges.filter(hasRoom);
+  return reverse ? ranges.map(reversed).reverse() : ranges;
+}
+
+/** Returns the range that contains only `key`. */
+export function rangeAt(key: Uint8Array): KeyRange {
+  return { after: keyBefore(key), upTo: key };
 }
 
 /** Converts an ascending range into a descending range that covers the same keys. */
@@ -82,14 +91,20 @@ export function startingAt(range: KeyRange, key: Uint8Array): KeyRange {
 }
 
 /**
- * Converts a range to the form that the `listKeys` message uses, without the padding bytes that {@link filledUp} added.
+ * Converts a range to the form that the stores are asked in, without the padding bytes that {@link filledUp} added.
  */
 export function withoutPadding(range: KeyRange): KeyRange & { fillsAfter?: boolean; fillsUpTo?: boolean } {
-  const [after, upTo] = [range.after, range.upTo].map((key) =>
-    key?.length === LIMITS.storedKeyBytes &&
-    key.slice(0, Math.max(1, key.findLastIndex((byte) => byte < 0xff) + 1))
-  );
+  const after = unpadded(range.after);
+  const upTo = unpadded(range.upTo);
   return { ...range, ...after && { after, fillsAfter: true }, ...upTo && { upTo, fillsUpTo: true } };
+}
+
+/** Returns a key of the greatest length without its final bytes 0xff; null for any other key. */
+function unpadded(key: Cut): Cut {
+  if (key?.length !== LIMITS.storedKeyBytes) return null;
+  let length = key.length;
+  while (length > 1 && key[length - 1] === 0xff) length--;
+  return key.slice(0, length);
 }
 
 /** The later of two positions at which a range can begin. Null is the beginning of the partition. */

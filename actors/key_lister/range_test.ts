@@ -4,7 +4,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { storedKeyOf, termKeyOf } from "../dynamo/object/stored_key.ts";
 import { OTHER_DATABASES } from "../messages/listing_protocol.ts";
-import { type KeyRange, listRange, rangeOf, rangesAfter } from "./range.ts";
+import { type KeyRange, listRanges, rangeOf, rangesAfter } from "./range.ts";
 
 /** Bytes near both ends, so that many keys begin with the prefix or are close to it. */
 const byte = fc.constantFrom(0, 1, 2, 254, 255);
@@ -68,14 +68,14 @@ Deno.test("rangesAfter: the ranges of the databases 1 to 15 cover exactly their 
   );
 });
 
-Deno.test("listRange: the range covers exactly the keys of the prefix, the bounds and the database behind any cursor", () => {
-  const requests = bytesOf(0, 3).chain((head) => {
+Deno.test("listRanges: the ranges cover exactly the keys of the prefix, the bounds and the database behind any cursor", () => {
+  const requests = fc.tuple(bytesOf(0, 2), fc.constantFrom("", "", "{t}")).chain(([head, tag]) => {
     const keyOf = (maxLength: number) =>
-      bytesOf(0, maxLength).map((rest) => concatBytes(head, encodeUtf8("{t}"), rest));
+      bytesOf(0, maxLength).map((rest) => concatBytes(head, encodeUtf8(tag), rest));
     const bound = fc.option(keyOf(2), { freq: 2 });
     const [reverse, database] = [fc.boolean(), fc.nat(1)];
     return fc.record({
-      key: keyOf(2),
+      key: keyOf(2).filter(({ length }) => length > 0),
       prefix: keyOf(1),
       from: bound,
       to: bound,
@@ -87,12 +87,13 @@ Deno.test("listRange: the range covers exactly the keys of the prefix, the bound
   fc.assert(
     fc.property(requests, ({ key, ...request }) => {
       const { prefix, from, to, cursor, reverse, database } = request;
-      const range = listRange(request);
+      const ranges = listRanges(request);
       const isWanted = prefix.every((byte, at) => key[at] === byte) &&
         (from === null || compareBytes(key, from) >= 0) && (to === null || compareBytes(key, to) < 0) &&
         (cursor === null || compareBytes(key, cursor) * (reverse ? -1 : 1) > 0);
-      const covers = (database: number) => range !== null && isInside(range, storedKeyOf(key, database));
-      assertEquals([covers(database), covers(1 - database)], [isWanted, false]);
+      const countOf = (stored: Uint8Array) => ranges.filter((range) => isInside(range, stored)).length;
+      assertEquals(countOf(storedKeyOf(key, database)), Number(isWanted));
+      assertEquals([countOf(storedKeyOf(key, 1 - database)), countOf(termKeyOf(1))], [0, 0]);
     }),
     { numRuns: 3_000 },
   );

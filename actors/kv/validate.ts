@@ -7,7 +7,6 @@ import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { isContentType } from "../dynamo/object/object.ts";
 import { readStoredKey } from "../dynamo/object/stored_key.ts";
-import { hasHashTag } from "../dynamo/ring/slots.ts";
 import { beginsWith, compareBytes } from "../../storage/util/bytes.ts";
 import type { ListRequest } from "../messages/listing_protocol.ts";
 import { definiteFailure } from "../messages/coordinator_protocol.ts";
@@ -23,18 +22,10 @@ export function validateKey(stored: Uint8Array): Failure | null {
   return validateSize("key", key, LIMITS.keyBytes);
 }
 
-const NO_TAG = definiteFailure(
-  "bad-request",
-  'list needs a prefix with a complete hash tag, such as "task:{ann}:" for the key "task:{ann}:7". The tag is ' +
-    "the text between the first { and the next }, and must not be empty. " +
-    "To scan for any other prefix, in no order, use keys",
-);
-
-/** Check that the prefix of `list` holds a hash tag, and that the bounds and the cursor are keys with this prefix. */
+/** Check that the bounds and the cursor of `list` are keys with its prefix. */
 export function validateList(
   request: Pick<ListRequest, "prefix" | "from" | "to" | "cursor">,
 ): Failure | null {
-  if (!hasHashTag(request.prefix)) return NO_TAG;
   for (const name of ["prefix", "from", "to", "cursor"] as const) {
     const key = request[name];
     if (key === null) continue;

@@ -1,5 +1,7 @@
-/** The messages of the key lister: `keys` scans the whole cluster, and `list` reads one hash tag in order. */
+/** The messages of the key lister: `keys` scans for key names, and `list` reads keys and values in order. */
 
+import type { Failure } from "../dynamo/quorum/failure.ts";
+import { definiteFailure } from "./coordinator_protocol.ts";
 import type { Address } from "../runtime/messages.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { SiblingValue } from "../dynamo/object/object.ts";
@@ -76,6 +78,8 @@ export type KeysPage = {
 export const MAX_LISTED = 1000;
 /** The key lister asks a store for at most this many keys at once, which takes a few milliseconds on each side. */
 export const SLICE_KEYS = 250;
+/** A store ends a page of a listing once it has read this many bytes of live keys and records. */
+export const STORE_PAGE_BYTES = 512 * 1024;
 
 /**
  * The maximum total size of the keys, values and contexts in one page of `list`. A page with one entry may exceed it.
@@ -84,7 +88,7 @@ export const LIST_PAGE_BYTES = 1024 * 1024;
 
 /** Requests one page of `list`. All keys here are in the form that clients use, and must begin with the prefix. */
 export type ListRequest = {
-  /** Must contain a complete hash tag, so that all matching keys are in one partition. */
+  /** If the prefix contains a complete hash tag, one partition is read. Otherwise all partitions are read. */
   readonly prefix: Uint8Array;
   /** The inclusive lower bound, even in reverse order. Null: no lower bound. */
   readonly from: Uint8Array | null;
@@ -131,6 +135,15 @@ export function sizeOfEntry({ key, values, context }: ListEntry): number {
   return values.reduce((sum, { value }) => sum + value.length, key.length + context.length);
 }
 
+/** Returns the failure of a `list` without a hash tag that needs the node at `address`, which speaks protocol 9.0. */
+export function tooOldToList(address: string): Failure {
+  return definiteFailure(
+    "unavailable",
+    `a list whose prefix has no hash tag needs denamo 0.2.0, but the node at ${address} runs an older release. ` +
+      "Upgrade all nodes, or use keys until then",
+  );
+}
+
 /** A listing request from a port. The key lister sends the outcome to `origin` in an `answer` message. */
 export interface ListingCall<R> {
   readonly request: R;
@@ -154,7 +167,7 @@ export type KeyListerProtocol = {
    * request is not returned. Each answer takes several messages to the replicas, so ask for many keys at a time.
    */
   keys: [ListingCall<NarrowedRequest>, void];
-  /** Returns the next keys of one hash tag in order, with their values. */
+  /** Returns the next keys of a range in order, with their values. */
   list: [ListCall, void];
   /** Reports that the connection to a member broke. This message is only sent within a node. */
   peerLost: [{ node: NodeId }, void];

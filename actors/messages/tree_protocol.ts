@@ -63,6 +63,56 @@ const hashedKeys = list(
   PAGE_ENTRIES,
 );
 
+/** What a listing asks of each partition. */
+const listingQuery = {
+  after: cut,
+  upTo: cut,
+  /**
+   * Whether the store must pad `after` (or `upTo`) to the greatest possible key with that prefix. This avoids
+   * sending the padded key, which is 3 kB long.
+   */
+  fillsAfter: optional(flag),
+  fillsUpTo: optional(flag),
+  limit: integer(1, PAGE_ENTRIES),
+  /**
+   * What to return with each key besides its hash. An outline is an object whose values may be omitted
+   * (`object/outline.ts`).
+   */
+  shows: oneOf("hashes", "outlines", "objects"),
+  /** Whether to include keys that have only tombstones. */
+  withDeleted: flag,
+  /** Whether to list in descending order. The keys are then less than `after`, and not less than `upTo`. */
+  reverse: optional(flag),
+  /** The maximum total size of the page's keys and records (`actors/calls/large_calls.ts`). Default: no limit. */
+  maxBytes: optional(integer(0, 2 ** 32)),
+};
+
+/** The keys that a listing has found in one partition. */
+const listedKeys = {
+  keys: hashedKeys,
+  /** The next page begins after this key; null if the range has no more keys. */
+  next: cut,
+  /** Whether deleted keys were left out. */
+  hasSkipped: flag,
+  /** The digest of the whole partition, if deleted keys were left out and the store knows it. */
+  root: nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)),
+};
+
+/** If the store refused a listing only because of `maxBytes`: a value of `maxBytes` that would be large enough. */
+const neededBytes = optional(integer(0, 2 ** 31));
+
+const partitionsPage = record({
+  /** The partitions in which the store has found something. In a merged page, only their `keys` count. */
+  parts: list(record({ partition: FIELD.partition, ...listedKeys }), LIMITS.partitions),
+  /** The partitions that the store cannot list: it does not own them, or its copies are incomplete or damaged. */
+  refused: FIELD.partitions,
+  /** The end of a merged page: the store has read all partitions up to this key. Absent: the whole range. */
+  next: optional(FIELD.key),
+  /** The end of a page that is not merged: the store has not read this partition, nor any later one. */
+  end: optional(FIELD.partition),
+  neededBytes,
+});
+
 export const TREE_MESSAGES = {
   /** Return the digests of whole partitions. */
   treeRoots: {
@@ -95,43 +145,33 @@ export const TREE_MESSAGES = {
     }),
   },
   /**
-   * Like `treeKeys`, but for a client's listing. The store avoids reading large values that it will not send, and
-   * refuses the request if it encounters damage.
+   * Return one page of a client's listing, from several partitions (`actors/replica_store/partitions_listing.ts`).
+   * `limit` and `maxBytes` apply to the whole page. A node of protocol 9.0 does not know this message, so the sender's
+   * connection to such a node replies with null (`net/wire/too_old.ts`).
+   */
+  listPartitions: {
+    body: record({
+      epoch: placement.epoch,
+      /** The partitions to list, in ascending order. */
+      partitions: FIELD.partitions,
+      /** Those of `partitions` for which only hashes are wanted, whatever `shows` says. */
+      confirms: FIELD.partitions,
+      /**
+       * Whether the page has the first keys of all partitions together. Its last key then lacks its object if that does
+       * not fit into `maxBytes`. By default, the store lists one partition after the other.
+       */
+      isMerged: optional(flag),
+      ...listingQuery,
+    }),
+    reply: nullable(partitionsPage),
+  },
+  /**
+   * Return one page of one partition. This is how nodes of protocol 9.0 list keys. The sender must check with `inspect`
+   * that the copy is complete.
    */
   listKeys: {
-    body: record({
-      ...partitionRange,
-      /**
-       * Whether the store must pad `after` (or `upTo`) to the greatest possible key with that prefix. This avoids
-       * sending the padded key, which is 3 kB long.
-       */
-      fillsAfter: optional(flag),
-      fillsUpTo: optional(flag),
-      limit: integer(1, PAGE_ENTRIES),
-      /**
-       * What to return with each key besides its hash. An outline is an object whose values may be omitted
-       * (`object/outline.ts`).
-       */
-      shows: oneOf("hashes", "outlines", "objects"),
-      /** Whether to include keys that have only tombstones. */
-      withDeleted: flag,
-      /** Whether to list in descending order. The keys are then less than `after`, and not less than `upTo`. */
-      reverse: optional(flag),
-      /** The maximum total size of the page's keys and records (`actors/calls/large_calls.ts`). Default: no limit. */
-      maxBytes: optional(integer(0, 2 ** 32)),
-    }),
-    reply: record({
-      ok: flag,
-      keys: hashedKeys,
-      /** The next page begins after this key; null if the range has no more keys. */
-      next: cut,
-      /** Whether deleted keys were left out. */
-      hasSkipped: flag,
-      /** The digest of the whole partition, if deleted keys were left out and the store knows it. */
-      root: nullable(bytes(DIGEST_BYTES, DIGEST_BYTES)),
-      /** If the store refused only because of `maxBytes`: a value of `maxBytes` that would be large enough. */
-      neededBytes: optional(integer(0, 2 ** 31)),
-    }),
+    body: record({ ...placement, ...listingQuery }),
+    reply: record({ ok: flag, ...listedKeys, neededBytes }),
   },
   /** Return the objects of these keys, up to a size limit. `done` in the reply is the number of keys handled. */
   treeObjects: {
@@ -150,6 +190,8 @@ export const TREE_MESSAGES = {
 export type KeyRequest = Infer<typeof TREE_MESSAGES.treeKeys.body>;
 export type StoreListRequest = Infer<typeof TREE_MESSAGES.listKeys.body>;
 export type StoreListing = Infer<typeof TREE_MESSAGES.listKeys.reply>;
+export type PartitionsRequest = Infer<typeof TREE_MESSAGES.listPartitions.body>;
+export type PartitionsPage = Infer<typeof partitionsPage>;
 export type Objects = Infer<typeof TREE_MESSAGES.treeObjects.reply>;
 export type MergeAnswer = Infer<typeof TREE_MESSAGES.treeMerge.reply>;
 

@@ -1,36 +1,45 @@
 /**
- * Lists the keys of a range for the key lister (`actors/key_lister/key_lister.ts`).
+ * Lists the keys of a range in one partition. `partitions_listing.ts` combines such pages for the key lister.
  *
  * A listing reads only the heads (the first bytes) of records, unless it returns their values. It usually leaves out
  * deleted keys, and remembers long runs of them. So a later listing jumps over these tombstones.
  */
 
-import type { Entry, ScanPage } from "../../storage/engine/engine.ts";
+import { type Entry, HEAD_BYTES, type ScanPage } from "../../storage/engine/engine.ts";
 import { DeadRanges, LONG_RUN } from "../../storage/keys/dead_ranges.ts";
 import { filledUp } from "../../storage/keys/neighbours.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { isDeleted } from "../dynamo/object/pruning.ts";
 import { isLoneTombstone } from "../dynamo/object/outline.ts";
-import { SLICE_KEYS } from "../messages/listing_protocol.ts";
+import { SLICE_KEYS, STORE_PAGE_BYTES } from "../messages/listing_protocol.ts";
 import { NO_LISTING, type StoreListing, type StoreListRequest } from "../messages/tree_protocol.ts";
 import { needsWhole, readHead, readWhole, scanHeads, type Scanned } from "./heads.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
 
-/** A page of a listing ends once it has read `PAGE_BYTES` of live records, or skipped `PAGE_TOMBSTONES` tombstones. */
-const PAGE_BYTES = 512 * 1024;
+/** By default, a page of a listing ends once it has skipped this many tombstones. */
 const PAGE_TOMBSTONES = 1_024;
 const FIRST_KEY = Uint8Array.of(0);
+
+/** Asks for a page of one partition. */
+export interface PartitionQuery extends Omit<StoreListRequest, "shows"> {
+  /** With `small`, a key comes with its object only if the head of its record is the whole record. */
+  readonly shows: StoreListRequest["shows"] | "small";
+  /** The page ends once it has skipped this many tombstones. */
+  readonly maxTombstones?: number;
+}
 
 export class Listings {
   /** Key ranges known to hold only deleted keys. Every write of a live object must call `revive` for its key. */
   readonly deleted = new DeadRanges();
+  /** How many records all listings have scanned so far, including tombstones. */
+  scannedRecords = 0;
 
   constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "markDirty">) {}
 
-  /** Answers the message `listKeys`. Refuses it if a record of the range is damaged or cannot be read. */
-  list(request: StoreListRequest): StoreListing {
+  /** Returns a page, or a refusal if a record of the range is damaged or cannot be read. */
+  list(request: PartitionQuery): StoreListing {
     const { records } = this;
     if (records.isClosed) return NO_LISTING;
     try {
@@ -66,7 +75,7 @@ class PageBuilder {
   #readBytes = 0;
   #skippedTombstones = 0;
 
-  constructor(readonly listings: Listings, readonly request: StoreListRequest) {
+  constructor(readonly listings: Listings, readonly request: PartitionQuery) {
     const { partition, after, upTo, fillsAfter, fillsUpTo, shows, withDeleted, maxBytes = Infinity } =
       request;
     this.#cursor = fillsAfter && after !== null ? filledUp(after) : after;
@@ -89,7 +98,7 @@ class PageBuilder {
   }
 
   get #isFull(): boolean {
-    return this.#keys.length === this.request.limit || this.#readBytes >= PAGE_BYTES;
+    return this.#keys.length === this.request.limit || this.#readBytes >= STORE_PAGE_BYTES;
   }
 
   /**
@@ -97,7 +106,7 @@ class PageBuilder {
    * then retry with a higher limit, because short pages cost the client extra round trips.
    */
   get #mayEndShort(): boolean {
-    return this.#keys.length > 0 && this.#maxBytes >= PAGE_BYTES;
+    return this.#keys.length > 0 && this.#maxBytes >= STORE_PAGE_BYTES;
   }
 
   /** Runs one engine scan from the cursor, and adds its entries to the page. */
@@ -106,6 +115,7 @@ class PageBuilder {
     const scanLimit = Math.min(maxEntries, missingKeys + this.#skippedTombstones);
     const { entries, done, unreadBytes } = this.#scan(scanLimit);
     if (unreadBytes !== undefined) return { kind: "no-memory", sizeBytes: unreadBytes };
+    this.listings.scannedRecords += entries.length;
     this.#prefetchWholeRecords(entries);
     for (const entry of entries) {
       const outcome = this.#addEntry(entry);
@@ -113,7 +123,8 @@ class PageBuilder {
     }
     this.#run.rememberIfLong();
     if (done) return { kind: "end-of-range" };
-    if (this.#isFull || this.#skippedTombstones >= PAGE_TOMBSTONES) return { kind: "full" };
+    const { maxTombstones = PAGE_TOMBSTONES } = this.request;
+    if (this.#isFull || this.#skippedTombstones >= maxTombstones) return { kind: "full" };
     // The scan stopped at its byte limit, so the page already has enough data to be returned.
     if (entries.length < scanLimit && this.#mayEndShort) return { kind: "full" };
     return "go-on";
@@ -134,10 +145,15 @@ class PageBuilder {
       this.#readBytes += sizeBytes;
       if (this.#readBytes > this.#maxBytes) return { kind: "no-memory", sizeBytes };
       const hash = encodeHash(objectHash(key, found.read));
-      this.#keys.push(this.request.shows === "hashes" ? { key, hash } : { key, hash, object: found.encoded });
+      this.#keys.push(this.#showsObject(entry) ? { key, hash, object: found.encoded } : { key, hash });
     }
     this.#cursor = key;
     return "go-on";
+  }
+
+  #showsObject({ record }: Entry): boolean {
+    const { shows } = this.request;
+    return shows === "small" ? record.length < HEAD_BYTES : shows !== "hashes";
   }
 
   #answer(end: PageEnd): StoreListing {
@@ -147,10 +163,13 @@ class PageBuilder {
       case "full":
         return this.#page(this.#cursor);
       case "no-memory": {
-        if (this.#mayEndShort) return this.#page(this.#cursor);
+        // The cursor may be the padded end of a run of tombstones, which is too long to be a client's cursor.
+        if (this.#mayEndShort) return this.#page(this.#keys.at(-1)!.key);
         // Tell the requester how much memory to retry with: enough for a whole page, or for the first record if that is
         // larger.
-        const neededBytes = this.#keys.length > 0 ? PAGE_BYTES : Math.max(PAGE_BYTES, end.sizeBytes);
+        const neededBytes = this.#keys.length > 0
+          ? STORE_PAGE_BYTES
+          : Math.max(STORE_PAGE_BYTES, end.sizeBytes);
         return { ...NO_LISTING, neededBytes };
       }
       case "damaged":
@@ -175,7 +194,7 @@ class PageBuilder {
       reverse,
       headsOnly: this.#headsOnly,
       limit,
-      limitBytes: Math.min(PAGE_BYTES, this.#maxBytes),
+      limitBytes: Math.min(STORE_PAGE_BYTES, this.#maxBytes),
       maxFirstBytes: this.#maxBytes,
       onDamaged: (error) => {
         trees.markDirty(partition, this.#cursor ?? FIRST_KEY);
@@ -189,7 +208,7 @@ class PageBuilder {
     const { records } = this.listings;
     if (!this.#headsOnly || !records.prefetch?.hasBegun) return;
     const keys = entries.filter(needsWhole).map(({ key }) => key);
-    records.require(this.request.partition, keys, PAGE_BYTES - this.#readBytes);
+    records.require(this.request.partition, keys, STORE_PAGE_BYTES - this.#readBytes);
   }
 
   /** Returns `deleted` only if the request leaves out deleted keys. */

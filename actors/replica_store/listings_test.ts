@@ -81,6 +81,15 @@ Deno.test("store listing: a reverse listing remembers runs of tombstones for bot
   assertEquals(await stage.list({ reverse: true, after: keyOf(9_501), upTo: keyOf(1) }), [9_500, 1]);
 });
 
+Deno.test("store listing: a page that ends between known tombstones and a large value has a real key as its cursor", async () => {
+  const stage = new Stage();
+  for (let n = 0; n < 200; n++) stage.store(n, objectOf(n === 0 ? {} : null));
+  assertEquals(await stage.list(), [0]);
+  stage.store(150, objectOf({ sizeBytes: 700_000 }));
+  stage.listings.deleted.revive(PARTITION, keyOf(150));
+  assertEquals(stage.page({ shows: "objects", maxBytes: 600_000 }).next?.length, keyOf(0).length);
+});
+
 Deno.test("store listing: the cursor does not show whether keys follow behind the range", async () => {
   const stage = new Stage();
   for (const n of [1, 2, 9]) stage.store(n, objectOf({}));

@@ -139,6 +139,11 @@ export class Partitions implements CopyStates {
     return !this.ownership.isMisplaced(place) && this.may("send", place.partition);
   }
 
+  /** Whether a listing of this node's copy of a partition counts towards a quorum. */
+  mayList(place: Placement): boolean {
+    return this.mayCompare(place) && this.may("read", place.partition);
+  }
+
   /** Whether a partition's tombstones may be collected: the ring is not changing, and this node's copy is healthy. */
   mayCollect({ partition, epoch }: Placement): boolean {
     const { ring } = this.ownership;

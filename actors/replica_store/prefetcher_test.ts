@@ -59,6 +59,7 @@ Deno.test("prefetcher: repair, listings and collection read nothing in place, an
   const entries = [{ key: KEY, object: sibling("repaired") }];
   const asks = [
     () => store.ask("listKeys", LISTING, ASK),
+    () => store.ask("listPartitions", { ...LISTING, partitions: [0, 1], confirms: [], isMerged: true }, ASK),
     () => store.ask("inspect", { partition: 0, key: KEY }, ASK),
     () => store.ask("treeKeys", RANGE, ASK),
     () => store.ask("treeObjects", { ...PLACE, keys: [KEY] }, ASK),
@@ -72,7 +73,7 @@ Deno.test("prefetcher: repair, listings and collection read nothing in place, an
     const reply = ask();
     await store.ask("integrity", {}, ASK);
     await deliver();
-    assert(Reflect.get(await reply, "ok") !== false, `${ask}`);
+    assert(Reflect.get((await reply)!, "ok") !== false, `${ask}`);
     assertEquals(counts, { read: 0, prefetch: index + 1 }, `${ask}`);
   }
   assertEquals(values(), ["a", "old", "repaired"]);
@@ -171,7 +172,7 @@ Deno.test("prefetcher: a ring, a sealed round and a fence that come during the p
   assertEquals(values(), ["old"]);
 });
 
-Deno.test("prefetcher: a listing is refused if its copy becomes incomplete after the key lister has inspected it", async () => {
+Deno.test("prefetcher: a listing is refused if its copy becomes incomplete while it waits for the disk", async () => {
   const { store, engine, deliver } = await begin();
   const listed = store.ask("listKeys", { ...LISTING, upTo: KEY }, ASK);
   const other = { partition: 0, key: encodeUtf8("z") };

@@ -350,12 +350,14 @@ export const keys = command({
 
 export const list = command({
   name: "list",
-  summary: "List the keys of one {tag} in order, with their values",
+  summary: "List the keys with a prefix in order, with their values",
   details:
-    "PREFIX must contain a complete hash tag, as in task:{ann}:, and is not a pattern. Each line has a key, a tab\n" +
-    "and a value, quoted if they are not plain text. A key with siblings has one line per sibling (exit code 4).\n" +
+    "PREFIX is not a pattern. With a hash tag, as in task:{ann}:, only one partition is read, which is cheaper.\n" +
+    "Each line has a key, a tab and a value, quoted if they are not plain text. A key with siblings has one line\n" +
+    "per sibling (exit code 4).\n" +
     "If more keys may follow after --limit, it prints a cursor on standard error, or with --json as the last line.",
   examples: [
+    "list user:",
     "list 'task:{ann}:'",
     "list 'log:{web}:' --from 'log:{web}:2026-01' --to 'log:{web}:2026-02'",
     "list 'log:{web}:' --reverse --limit 20 --json",

@@ -148,6 +148,7 @@ Deno.test("list prints a range in both directions, goes on at its cursor, and en
   withList(async (list) => {
     const [a, b, c] = ["{t}a\t1\n", "{t}b\t2\n", "{t}c\t3\n"];
     assertEquals(await list("{t}"), [0, a + b + c, ""]);
+    assertEquals([await list("{t"), await list("oth")], [[0, a + b + c, ""], [0, "other{t}\t0\n", ""]]);
     assertEquals(await list("{t} --from {t}b"), [0, b + c, ""]);
     assertEquals(await list("{t} --to {t}c --reverse"), [0, b + a, ""]);
     assertEquals([await list("{none}"), await list("{t}", true)], [[0, "", ""], [0, a, ""]]);
@@ -176,12 +177,10 @@ Deno.test("list quotes bytes and tabs, shows each sibling, and prints the JSON o
     assertEquals([jsonCode, parseLines(json)], [0, [{ key: "{t}a", ...got }]]);
   }));
 
-Deno.test("list refuses a prefix without a tag, a bound or cursor outside it, and fails without a quorum", () =>
+Deno.test("list refuses a bound or cursor outside its prefix, and fails without a quorum", () =>
   withList(async (list, _client, cluster) => {
     const foreign = /--cursor\S+/.exec((await list("{t} --limit 1"))[2]);
     const refusals = [
-      ["task:", /tag.*keys/s],
-      ["{}", /tag.*keys/s],
       ["{t} --from a", /from/],
       ["{t} --cursor !", /cursor/],
       [`{u} ${foreign}`, /cursor/],

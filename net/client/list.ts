@@ -37,7 +37,9 @@ type ReadPage = (request: Omit<ListRequest, "timeoutMs">) => Promise<Outcome<Lis
 
 /** Begins a listing. @throws {DenamoError} if the prefix, the range or the cursor is not valid */
 export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIterator<T> {
-  const { prefix = "", from, to, reverse = false, database = 0, limit = Infinity } = options;
+  const { prefix, from, to, reverse = false, database = 0, limit = Infinity } = options;
+  // A prefix that is undefined by mistake must not show one user the keys of all others.
+  if (prefix === undefined) refuse('list needs the option prefix; to list all keys, pass prefix: ""');
   const range = {
     prefix: toBytes(prefix),
     from: from === undefined ? null : toBytes(from),

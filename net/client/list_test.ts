@@ -88,7 +88,7 @@ Deno.test("list: a forged cursor leads neither out of the prefix, nor out of the
     assertEquals(await namesOf(client, { database: 1, cursor: first }), "xy");
     const outside = encodeUtf8("s:{ann}:");
     for (
-      const forged of [{ cursor: outside }, { from: outside }, { to: outside }, { prefix: encodeUtf8("t:") }]
+      const forged of [{ cursor: outside }, { from: outside }, { to: outside }]
     ) {
       const page = await askPage(client, forged);
       assertEquals(page.ok || page.code, "bad-request");
@@ -177,7 +177,7 @@ Deno.test("list: a user needs the right to the whole prefix, and gets sealed con
   );
   const authority = (await root.admin("users", {}, longTimeout)).authority!;
   await using ann = await Client.connect(cluster.addresses, { user: "ann", password, authority });
-  for (const prefix of ["t:{bob}:", "t:{ann}"]) {
+  for (const prefix of ["t:{bob}:", "t:{ann}", "t:", ""]) {
     assertEquals(
       (await assertRejects(() => namesOf(ann, { prefix, ...longTimeout }), DenamoError)).code,
       "forbidden",

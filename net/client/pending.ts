@@ -7,6 +7,7 @@ import type { AskKind } from "../../actors/runtime/messages.ts";
 import type { Channel } from "../wire/channel.ts";
 import type { Frame } from "../wire/frames/frame.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
+import { LISTED } from "../wire/messages/key_messages.ts";
 import { ADMIN, ADMIN_REPLY, type AdminReply } from "../wire/messages/control.ts";
 import { type Header, readMessage } from "../wire/messages/message.ts";
 import type { ClientFailure, OnOutcome } from "./errors.ts";
@@ -210,6 +211,7 @@ export function adminCall(kind: AskKind<OperatorProtocol>, body: unknown): Clien
     key: null,
     send: (channel, header) => channel.send(ADMIN, header, { kind, body }),
     read: (frame) => {
+      if (frame.message === LISTED.number) return { ok: true, reply: readMessage(LISTED, frame) };
       const answer = readMessage(ADMIN_REPLY, frame);
       return answer.ok ? answer : { ...answer, definite: !isChange || NOT_DONE.includes(answer.code) };
     },

@@ -63,9 +63,8 @@ Deno.test("increment adds numbers that JavaScript writes with an exponent", () =
 const wrong = (value: unknown) => value as never;
 
 const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, RegExp]>> = {
-  "a list without a prefix": [(c) => c.list(wrong({})), /"task:\{ann\}:".*use keys/],
-  "a list with half a tag": [(c) => c.list({ prefix: "task:{ann" }), /complete hash tag/],
-  "a list whose first tag is empty": [(c) => c.list({ prefix: "task:{}:{ann}" }), /complete hash tag/],
+  "a list without a prefix": [(c) => c.list(wrong({})), /needs the option prefix/],
+  "a list with an undefined prefix": [(c) => c.list({ prefix: wrong(undefined) }), /needs the option prefix/],
   "a bound without the prefix": [(c) => c.list({ prefix: "{k}", from: "7" }), /from is a whole key/],
   "a cursor that is none": [(c) => c.list({ prefix: "{k}", cursor: "undefined" }), /the cursor is not valid/],
   "a limit in a second argument of list": [

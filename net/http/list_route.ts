@@ -18,7 +18,7 @@ const ATTRIBUTES_BYTES = 1024;
 export function listRoute(kv: Pick<Kv, "ask">): Route {
   return route("GET /v1/list", {
     operationId: "listEntries",
-    summary: "List the keys of one hash tag in byte order, with their values",
+    summary: "List the keys with a prefix in byte order, with their values",
     description:
       "A listing is neither linearizable nor a snapshot, but a key that exists throughout is returned " +
       "exactly once. A response may have fewer entries than `limit`, or none, even if more follow: the " +
@@ -27,7 +27,7 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
       prefix: required(
         bytes(
           LIMITS.keyBytes,
-          "The key prefix. It must contain a complete hash tag, as in `task:{ann}:`.",
+          "The key prefix; empty for all keys. With a hash tag, as in `task:{ann}:`, only one partition is read.",
         ),
       ),
       from: bytes(LIMITS.keyBytes, "The lower bound (inclusive). It must start with the prefix."),

@@ -62,7 +62,22 @@ Deno.test("a listing keeps to its range in both directions, any node continues i
       assertEquals((await send(0, "GET", LIST + query)).status, 400, query);
     }
     assertMatch((await send(0, "GET", "/v1/list")).text, /the parameter prefix is missing/);
-    assertMatch((await send(0, "GET", "/v1/list?prefix=t{}")).text, /bad-request.*tag/);
+  }));
+
+Deno.test("a listing takes a prefix without a tag, and an empty one", () =>
+  simulatedHttp(CLUSTER, async (send) => {
+    for (const key of ["u:c", "v", "u:a", "u:b"]) await send(0, "PUT", `/v1/keys/${key}`, { body: key });
+    const list = async (query: string) => {
+      const { entries, cursor } = JSON.parse((await send(1, "GET", `/v1/list?${query}`)).text);
+      return {
+        values: entries.map(({ values }: { values: { value: string }[] }) => values[0]!.value),
+        cursor,
+      };
+    };
+    const { values, cursor } = await list("prefix=u:&limit=2");
+    assertEquals(values, ["u:a", "u:b"]);
+    assertEquals(await list(`prefix=u:&cursor=${cursor}`), { values: ["u:c"], cursor: null });
+    assertEquals((await list("prefix=&reverse=true")).values, ["v", "u:c", "u:b", "u:a"]);
   }));
 
 Deno.test("a page of many tiny values is converted as long work, and pays for its JSON", async () => {

@@ -171,7 +171,7 @@ function listAtReturnedNode(): Promise<void> {
 Deno.test("a node that was away lists what a majority holds, although R is 1", listAtReturnedNode);
 
 testWithSubstitutes("planted bug is caught: a strict listing asks one owner", async () => {
-  substituteIn("key_lister/key_lister.ts", readingModule, { majorityOf: () => 1 });
+  substituteIn("key_lister/partition_quorums.ts", readingModule, { majorityOf: () => 1 });
   await assertRejects(listAtReturnedNode, Error, "stale listing");
 });
 

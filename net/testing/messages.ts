@@ -21,6 +21,7 @@ import {
   FAILED,
   GET,
   GOT,
+  LISTED,
   NOTICE,
   PUT,
   RENEW,
@@ -30,7 +31,7 @@ import {
 /** All messages. */
 export const MESSAGES: readonly Message<never>[] = [
   ...[HELLO, WELCOME, REFUSED, PING, PONG, ABOUT],
-  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE, RENEW, RENEWED],
+  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE, RENEW, RENEWED, LISTED],
   ...[READ, READ_ANSWER, WRITE, WRITE_ANSWER, KEEP, READ_HINT, STORED, PROBE, PROBED, APPLY, APPLIED],
   ...[CONTROL, CONTROL_REPLY, ADMIN, ADMIN_REPLY],
 ] as unknown as readonly Message<never>[];

@@ -1,7 +1,7 @@
 /**
- * Keeps a request from a node whose release does not know it. Such a node would close the connection, and with
- * it fail the other calls in flight. The sender checks this for each connection, because only the handshake tells which
- * version is running at the other end now.
+ * Keeps a request from a node whose release does not know it. Such a node would drop a control message without a reply.
+ * After any other unknown request it would close the connection, and with it fail the other calls in flight. The sender
+ * checks this for each connection, because only the handshake tells which version is running at the other end now.
  */
 
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
@@ -11,6 +11,8 @@ import type { Channel } from "./channel.ts";
 
 /** The minor version of the protocol that added the change `overwrite`. */
 const OVERWRITE_MINOR = 1;
+/** The minor version of the protocol that added `listPartitions`, `listed`, and `list` without a hash tag. */
+const LISTING_MINOR = 1;
 /** The minor version of the protocol that added the message `renew`. */
 const RENEW_MINOR = 1;
 const CANNOT_RENEW = definiteFailure("unavailable", "the node's release cannot renew watches");
@@ -18,6 +20,11 @@ const CANNOT_RENEW = definiteFailure("unavailable", "the node's release cannot r
 /** Returns a failure if the node that `channel` leads to is too old for the message `renew`; otherwise null. */
 export function refuseRenewalIfTooOld(channel: Channel): Failure | null {
   return channel.writer.minor >= RENEW_MINOR ? null : CANNOT_RENEW;
+}
+
+/** Whether the other end of `channel` lists only one partition at a time, and knows pages only in MessagePack. */
+export function hasOldListings(channel: Channel): boolean {
+  return channel.writer.minor < LISTING_MINOR;
 }
 
 /** Returns a failure if the node at `address`, which `channel` leads to, is too old for `change`; otherwise null. */

@@ -43,6 +43,7 @@ export function requestRows({ scale, manyMembers }: Input): readonly RequestRow[
       headers: { "content-type": manyMembers.hash!.contentType! },
     }],
     ["GET /v1/list?limit=1000&prefix={tag}", 200],
+    ["GET /v1/list?limit=1000&prefix=", 200],
     ["PUT /v1/keys/members", 204, json({ set: members }, "application/vnd.denamo.set+json")],
     ["POST /v1/batch", 200, json([{ op: "get", key: "list" }])],
     ["POST /v1/batch", 200, json(many(MAX_OPERATIONS, () => ({ op: "get", key: long })))],

@@ -8,7 +8,7 @@ import type { Clock } from "../../storage/env/environment.ts";
 import { isRead } from "./checkers/atomic_effects.ts";
 import type { ClientOperation } from "./checkers/history.ts";
 import { planTakeBack } from "./plans/habits.ts";
-import { keysOf, typeOf } from "./plans/key_types.ts";
+import { keysOf, listedPrefixOf, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
 import type { Caller } from "./workload.ts";
 
@@ -16,7 +16,7 @@ import type { Caller } from "./workload.ts";
 export interface Application {
   readonly name: string;
   readonly caller: Caller;
-  readonly plan: Pick<Plan, "keys" | "types" | "isTagged" | "timeoutMs" | "replaces">;
+  readonly plan: Pick<Plan, "keys" | "types" | "isTagged" | "isSpread" | "timeoutMs" | "replaces">;
   readonly clock: Clock;
   /** Sleeps until `atMs` simulated milliseconds after the start of the workload. */
   readonly sleepUntil: (atMs: number) => Promise<void>;
@@ -79,7 +79,7 @@ function makeCall(
   const asked = { ...call, timeoutMs: plan.timeoutMs };
   if (kind === "get") return caller.get(key, asked);
   if (kind === "atomic") return caller.atomic!.call(call.verb!, key, call);
-  if (kind === "list") return caller.list(asked);
+  if (kind === "list") return caller.list({ query: { prefix: listedPrefixOf(plan) }, ...asked });
   if (kind === "expire") return caller.expire(key, asked);
   if (kind === "add") return caller.add(key, caller.nextAmount(), asked);
   const text = type === "counter" ? caller.nextAmount() : label.padEnd(sizeBytes, ".");

@@ -18,7 +18,7 @@ import type { PortViews } from "./checkers/evidence.ts";
 import { untilExpired } from "./checkers/expired.ts";
 import type { History } from "./checkers/history.ts";
 import { PAST_KEYS } from "./past.ts";
-import { isLinearizable, keysOf, typeOf } from "./plans/key_types.ts";
+import { isLinearizable, keysOf, listedPrefixOf, typeOf } from "./plans/key_types.ts";
 import type { Plan } from "./plans/plan.ts";
 import { type RedisStrings, stringsOf } from "./redis_strings.ts";
 import { Caller } from "./workload.ts";
@@ -82,7 +82,8 @@ export async function endingOf(
     if (strings && index === clients.length - 1) {
       ports.push(...await readAtPorts(keysOf(plan), client, strings, n));
     }
-    if (hasListings) await caller.list({ timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });
+    const query = { prefix: listedPrefixOf(plan) };
+    if (hasListings) await caller.list({ query, timeoutMs: FINAL_TIMEOUT_MS, isFinal: true });
     strings?.close();
     await cluster.sleep(REPAIR_MS);
   }

@@ -38,6 +38,7 @@ import {
   FAILED,
   GET,
   GOT,
+  LISTED,
   NOTICE,
   PUT,
   RENEW,
@@ -155,6 +156,7 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
   reading(NOTICE, ({ key }) => ({ key: decodeUtf8(key) })),
   reading(RENEW, ({ length }) => ({ text: `${length} watches` })),
   reading(RENEWED, ({ isUnchanged }) => ({ text: `${isUnchanged.filter(Boolean).length} unchanged` })),
+  reading(LISTED, ({ entries }) => ({ text: `${entries.length} entries` })),
   reading(READ, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
   reading(READ_ANSWER, (answer) => ({
     text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,

@@ -29,6 +29,7 @@ import {
   FAILED,
   GET,
   GOT,
+  LISTED,
   NOTICE,
   PUT,
   RENEW,
@@ -151,6 +152,7 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["n1>c", frameOf(NOTICE, { key }), "notice key1"],
   ["c>n1", frameOf(RENEW, [{ key, state: "" }, { key, state: "old" }], 6), "renew 2 watches"],
   ["n1>c", frameOf(RENEWED, { ok: true, isUnchanged: [true, false] }, 6), "renewed 1 unchanged"],
+  ["n1>c", frameOf(LISTED, { ok: true, entries: [], next: key }, 6), "listed 0 entries"],
   ["n2>n1", frameOf(WRITE, { ...place, gcRound: 0, key, object: value }), "write key1 (repair)"],
   [
     "n1>n2",

@@ -7,9 +7,11 @@ import {
   failure,
   getBody,
   getSuccess,
+  getSuccessFields,
   putBody,
   putSuccess,
 } from "../../../actors/messages/coordinator_protocol.ts";
+import type { ListPage } from "../../../actors/messages/listing_protocol.ts";
 import { clientChange } from "../../../actors/dynamo/atomic/change_layout.ts";
 import {
   array,
@@ -22,6 +24,7 @@ import {
   nullable,
   option,
   optional,
+  published,
   rest,
   sized,
   struct,
@@ -90,3 +93,13 @@ export const CHANGE = message(
 );
 /** The answer to an atomic change that did not fail. This includes a change whose condition was not met. */
 export const CHANGED = message(22, "changed", changed);
+
+const { isDeleted, winner, context, values } = getSuccessFields;
+const listedPage = struct({
+  ok: constant(true),
+  flags: u8,
+  next: nullable(1, "follows", sized(u16)),
+  entries: array(u16, struct({ key: sized(u16), flags: u8, isDeleted, winner, context, values })),
+});
+/** A page of `list`. Since version 9.1 it replaces the `admin-reply`, whose encoding took a quarter of the call. */
+export const LISTED = message(26, "listed", published<ListPage>()(listedPage));

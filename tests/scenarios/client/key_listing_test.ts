@@ -14,7 +14,12 @@ import { openEngine } from "../../../storage/open.ts";
 import { opening } from "../../../net/test_cluster/instruments/engines.ts";
 import * as backfillModule from "../../../actors/repair/backfill.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
-import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
+import { Partitions } from "../../../actors/replica_store/partitions.ts";
+import {
+  substitute,
+  substituteMethod,
+  testWithSubstitutes,
+} from "../../../storage/util/testing/substitute.ts";
 
 async function keysOf(client: Client, prefix = ""): Promise<string[]> {
   const keys = await Array.fromAsync(client.keys({ prefix }));
@@ -114,10 +119,9 @@ testWithSubstitutes(
 testWithSubstitutes(
   "planted bug is caught: a listing skips a partition as soon as one owner reports that it is empty",
   async () => {
-    substitute(
-      keyPages,
-      (original) => ({ isEmpty: (digests) => digests.some((digest) => original.isEmpty([digest])) }),
-    );
+    substitute(keyPages, (original) => ({
+      mergePages: (pages) => original.mergePages(pages.some(({ keys }) => keys.length === 0) ? [] : pages),
+    }));
     const { missing } = await mistakesOf(4);
     assert(missing.length > 0);
   },
@@ -187,7 +191,7 @@ testWithSubstitutes(
 );
 
 testWithSubstitutes("planted bug is caught: a listing trusts incomplete copies of a partition", async () => {
-  substitute(keyPages, () => ({ isComplete: () => true }));
+  substituteMethod(Partitions.prototype, "mayList", () => Partitions.prototype.mayCompare);
   assert(Array.isArray(await listedAfterLoss()));
 });
 

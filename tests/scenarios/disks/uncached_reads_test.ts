@@ -101,6 +101,31 @@ for (const engine of ["lsm", "bitcask"] as const) {
   });
 }
 
+Deno.test("on a slow disk, listings without a tag read the partitions in parallel, and nothing in place", () => {
+  let data: Engine;
+  const open: EngineOpener = async (name, options, store) => {
+    const opened = await openEngine(name, { ...options, ...SIZES });
+    if (store === "data") data = opened;
+    return opened;
+  };
+  const node = { partitions: 256, storage: { engine: "lsm" } } as const;
+  return onStage({ nodes: 1, node, internals: { openEngine: open } }, async (stage) => {
+    await using client = await stage.cluster.connect();
+    await client.setMany(keysOf("cold", 600).map((key) => [key, VALUE]));
+    await data.compact();
+    const counts = slowDown(stage, 1);
+    await client.getMany(keysOf("cold", 60)); // from now on, the node knows that its disk is slow
+    counts.read = 0;
+    for (const listing of [client.list({ prefix: "42" }), client.keys({ prefix: "42" })]) {
+      const beganMs = stage.world.now();
+      assertEquals((await Array.fromAsync<unknown>(listing)).length, 11);
+      const tookMs = stage.world.now() - beganMs;
+      assert(tookMs < 256 * READ_MS / 3, `the listing took ${tookMs} ms`);
+    }
+    assertEquals(counts.read, 0);
+  });
+});
+
 Deno.test("if the prefetches of one node hang, the others serve its keys, although it still answers probes", () =>
   onStage({ nodes: 3, node: { storage: { engine: "bitcask" } } }, async ({ cluster, world, sleep }) => {
     await using client = await cluster.connect();

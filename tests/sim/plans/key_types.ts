@@ -1,6 +1,6 @@
 /**
  * The types of keys in a workload. The type determines which calls a key gets, and is the start of the key's name
- * (after the tag, if any). Keys without a type get only `put`, `get` and `delete`.
+ * (after the listed prefix, if any). Keys without a type get only `put`, `get` and `delete`.
  *
  * - A `counter` is incremented.
  * - A `plain` key gets both `set` and `put`.
@@ -36,17 +36,27 @@ export type KeyType = (typeof KEY_TYPES)[number];
 /** The key prefix that listings search. `plain` keys have it, and so do all keys of a plan with `isTagged`. */
 export const TAG = "{tag}:";
 
+/** The prefix of all keys in a plan with `isSpread`. It has no tag, so the keys are in different partitions. */
+export const NO_TAG = "any:";
+
+/** The prefix that the listings of a plan search by default. */
+export function listedPrefixOf({ isSpread }: Pick<Plan, "isSpread">): string {
+  return isSpread ? NO_TAG : TAG;
+}
+
 /** The names of a plan's keys. */
-export function keysOf({ keys, types = [], isTagged }: Pick<Plan, "keys" | "types" | "isTagged">): string[] {
+export function keysOf(plan: Pick<Plan, "keys" | "types" | "isTagged" | "isSpread">): string[] {
+  const { keys, types = [], isTagged, isSpread } = plan;
   return Array.from({ length: keys }, (_, index) => {
     const type = types[index] ?? "key";
-    return `${isTagged || type === "plain" ? TAG : ""}${type}${index}`;
+    const isListed = isTagged || isSpread || type === "plain";
+    return `${isListed ? listedPrefixOf(plan) : ""}${type}${index}`;
   });
 }
 
 /** The type of a key with this name. Undefined for a key that clients only put, get and delete. */
 export function typeOf(name: string): KeyType | undefined {
-  return KEY_TYPES.find((type) => name.startsWith(type) || name.startsWith(TAG + type));
+  return KEY_TYPES.find((type) => ["", TAG, NO_TAG].some((prefix) => name.startsWith(prefix + type)));
 }
 
 /** Whether a key gets only atomic calls, so that its history must be linearizable. */

@@ -86,7 +86,7 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   zones: { what: "three distant zones, each of which is cut off once", adjust: withZones },
   limits: { what: "atomic calls and large values wait at tiny limits", adjust: withTinyLimits },
   lists: {
-    what: "clients list the keys of one tag while others write them",
+    what: "clients list keys, with or without a tag, while others write them",
     hasAnyEngine: true,
     adjust: withListings,
   },

@@ -1,12 +1,12 @@
 /**
- * Plans histories that test `list`. All keys share one tag, and get plain writes, compare-and-sets or increments.
+ * Plans histories that test `list`. All keys share one prefix, and get plain writes, compare-and-sets or increments.
  * Clients list ranges of these keys, continue each other's listings, and write with the contexts that listings return.
  */
 
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import type { ListQuery } from "../checkers/history.ts";
 import { ttlOf } from "./call_options.ts";
-import { keysOf, type KeyType, TAG } from "./key_types.ts";
+import { keysOf, type KeyType, listedPrefixOf } from "./key_types.ts";
 import type { Plan, PlannedCall } from "./plan.ts";
 import { withTypes } from "./typed_calls.ts";
 
@@ -18,18 +18,25 @@ const LISTINGS = 0.6, CONTINUED = 0.4;
 const AFTER_LISTING = 0.5;
 /** The share of plain values that expire. */
 const EXPIRING = 0.25;
+/** The share of histories whose prefix has no tag. */
+const SPREAD = 0.5;
 const MAX_LIMIT = 4;
 
-/** Gives all keys of a plan one tag, and turns most reads into listings. */
+/** Gives all keys of a plan one prefix, with or without a tag, and turns most reads into listings. */
 export function withListings(drawn: Plan, random: SimulatedRandom): Plan {
-  const plan = { ...withTypes(drawn, random, TYPES), isTagged: true };
+  const naming = random.fork("spread").chance(SPREAD) ? { isSpread: true } : { isTagged: true };
+  const plan: Plan = { ...withTypes(drawn, random, TYPES), ...naming };
   const keys = keysOf(plan);
   const clients = plan.clients.map((calls, index) => {
     const own = random.fork(`listings${index}`);
     return calls.flatMap((call): PlannedCall[] => {
       const list = { ...call, kind: "list" } as const;
       if (call.kind === "list" || call.kind === "get" && own.chance(LISTINGS)) {
-        return [{ ...list, query: drawQuery(keys, own), continues: own.chance(CONTINUED) }];
+        return [{
+          ...list,
+          query: drawQuery(listedPrefixOf(plan), keys, own),
+          continues: own.chance(CONTINUED),
+        }];
       }
       const typed = typedCall(call, plan.types![call.key]!, own);
       return call.kind !== "get" && typed.informed && own.chance(AFTER_LISTING) ? [list, typed] : [typed];
@@ -50,8 +57,8 @@ function typedCall(call: PlannedCall, type: KeyType, random: SimulatedRandom): P
   return { ...call, informed, ...(kind === "put" && random.chance(EXPIRING) && { ttlMs: ttlOf(random) }) };
 }
 
-function drawQuery(keys: readonly string[], random: SimulatedRandom): ListQuery {
-  const prefix = random.chance(0.7) ? TAG : random.pick(keys).slice(0, -1);
+function drawQuery(common: string, keys: readonly string[], random: SimulatedRandom): ListQuery {
+  const prefix = random.chance(0.7) ? common : random.pick(keys).slice(0, -1);
   const within = keys.filter((key) => key.startsWith(prefix));
   // A range bound is either an existing key or, with "!" appended, a string that sorts between two keys.
   const drawBound = () => random.pick(within) + random.pick(["", "", "!"]);

@@ -122,6 +122,8 @@ export interface Plan {
   readonly types?: readonly KeyType[];
   /** Whether all keys have the same tag, so that `list` finds them. Default: only `plain` keys have it. */
   readonly isTagged?: boolean;
+  /** Whether all keys share a prefix without a tag instead, so that `list` must search all partitions for them. */
+  readonly isSpread?: boolean;
   /** The timeout of each call, in milliseconds. */
   readonly timeoutMs: number;
   /** The calls of each client, in order. */

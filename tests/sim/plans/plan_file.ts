@@ -71,6 +71,7 @@ const plan = exact({
   keys: integer(1, 1_000),
   types: optional(list(oneOf(...KEY_TYPES), 1_000)),
   isTagged: optional(flag),
+  isSpread: optional(flag),
   timeoutMs: integer(1, MAX_MS),
   clients: list(
     list(

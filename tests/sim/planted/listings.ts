@@ -6,7 +6,9 @@
 
 import * as keyPages from "../../../actors/key_lister/key_pages.ts";
 import * as cursorModule from "../../../actors/calls/list_cursor.ts";
-import { substitute } from "../../../storage/util/testing/substitute.ts";
+import { Listings } from "../../../actors/replica_store/listings.ts";
+import * as quorumsModule from "../../../actors/key_lister/partition_quorums.ts";
+import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { TAG } from "../plans/key_types.ts";
 import type { Bug } from "./bug.ts";
 import { fault, inRounds, type TimedCall, type WrittenPlan } from "./script.ts";
@@ -39,6 +41,12 @@ const LISTING = onTag([["put", 0], ["list", 300]], [["list", 50], ["list", 300]]
 const AWAY: WrittenPlan = {
   ...LISTING,
   faults: [0, 1, 2].map((node) => fault("kill", node, 1_000 + 3_000 * node, 1_500)),
+};
+
+/** Like {@link LISTING}, but on twelve keys without a tag in four partitions. */
+const SPREAD: WrittenPlan = {
+  clients: inRounds({ rounds: 24, everyMs: 400, keys: 12 }, [["put", 0]], [["list", 100], ["list", 300]]),
+  ...{ isSpread: true, partitions: 4, replaces: true, timeoutMs: 5_000 },
 };
 
 /** Bugs in pages, cursors and quorums of listings. */
@@ -82,5 +90,34 @@ export const LISTING_BUGS: readonly Bug[] = [
     plan: AWAY,
     isUnmended: true,
     plant: fetchOneVersion,
+  },
+  {
+    name: "a listing without a tag skips a partition",
+    breaks: "the keys of this partition are missing",
+    plan: SPREAD,
+    plant: () =>
+      substituteMethod(Listings.prototype, "list", (original) =>
+        function (this: Listings, request) {
+          const page = original.call(this, request);
+          return request.partition === 3 ? { ...page, keys: [], next: null } : page;
+        }),
+  },
+  {
+    name: "a listing without a tag skips the partitions of a node that is down",
+    breaks: "during an outage, it returns a short list instead of asking another owner",
+    plan: {
+      ...SPREAD,
+      nodes: 5,
+      faults: [1, 3].map((node) => fault("kill", node, 1_000 + 1_500 * node, 2_500)),
+    },
+    plant: () =>
+      substitute(quorumsModule, (original) => ({
+        countAnswer(assignment, page) {
+          for (const quorum of page === null ? assignment.keys() : []) {
+            quorum.answers.splice(0, Infinity, ...Array(quorum.needed).fill({ parts: [], refused: [] }));
+          }
+          return original.countAnswer(assignment, page);
+        },
+      })),
   },
 ];

@@ -43,6 +43,7 @@ const RARE = [
   "notice",
   "renew",
   "renewed",
+  "listed",
 ];
 
 /** Returns the parts of a history that are missing in its timeline. */
