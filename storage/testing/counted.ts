@@ -24,9 +24,8 @@ export function counted(
       return read(into, position);
     };
     file.write = (bytes, position) => {
-      const length = write(bytes, position);
-      counts.writtenBytes += length;
-      return length;
+      write(bytes, position);
+      counts.writtenBytes += bytes.length;
     };
     return file;
   };
