@@ -2,7 +2,7 @@
  * Describes the state of the whole cluster, from the reports of its members.
  *
  * A report is current until its member fails to send the next one, or is suspect. The report is then overdue: its
- * problems and sizes are still shown, with their age, but it no longer counts in any rate or chart. The report is
+ * problems are still listed, and it carries its age, but it no longer counts in any rate or chart. The report is
  * dropped once it is stale, or its member is down.
  */
 

@@ -87,12 +87,15 @@ export function HealthReport({ overview, source, asOf, ring, marks, onPlan }) {
   `;
 }
 
+export function hasCurrentReport({ summary, overdueMs }) {
+  return summary !== null && overdueMs === undefined;
+}
+
 function stateInWords({ severity, members }, ring, away) {
   const all = members.length;
   const alive = all === 1 ? "The only member is alive." : `All ${all} members are alive.`;
-  const silent = members.filter(({ id, summary, overdueMs }) =>
-    !away.has(id) && (summary === null || overdueMs !== undefined)
-  ).map(({ address }) => address);
+  const silent = members.filter((member) => !away.has(member.id) && !hasCurrentReport(member))
+    .map(({ address }) => address);
   return [
     MEANINGS[severity] ?? (away.size === 0 && alive),
     ring !== null && copiesInWords(ring, away),

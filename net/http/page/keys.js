@@ -7,8 +7,8 @@ import { Replicas } from "./replicas.js";
 import { bytesOf, escaped, Value } from "./values.js";
 import { databaseInWords, keyOf, keyPath, keyText, LOCKS_DATABASE, moment, sentence } from "./words.js";
 
-/** How many keys a listing shows, and how many requests it may send to find them. */
-const MAX_LISTED = 10, MAX_PAGES = 20;
+/** How many keys a listing shows, and how many requests it may send. Each request may enter the slow log. */
+const MAX_LISTED = 10, MAX_PAGES = 3;
 const DATABASES = Array.from({ length: LOCKS_DATABASE + 1 }, (_, database) => database);
 
 export function Keys({ marks, lookup: { found, find, keep, close }, onPoint }) {

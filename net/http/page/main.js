@@ -1,6 +1,6 @@
 /** The dashboard: follows the cluster, and puts the parts of the page together. */
 
-import { html, render, useEffect, useLayoutEffect, useMemo, useState } from "./preact.js";
+import { html, render, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./preact.js";
 import { ask, follow } from "./api.js";
 import { Charts } from "./charts.js";
 import { focusHeading, watchKeyboard } from "./controls.js";
@@ -44,6 +44,7 @@ function Page() {
   const [ring, setRing] = useState(null);
   const [pointed, setPointed] = useState(null);
   const [plan, setPlan] = useState(null);
+  const side = useRef(null);
   const lookup = useLookup(user);
   const title = overview === null ? "denamo" : `${verdictOf(overview, source)}: ${overview.cluster} (denamo)`;
   // An ordinary effect would be delayed while the page is hidden.
@@ -54,6 +55,11 @@ function Page() {
     // If the node does not answer, it is asked again after the next overview.
     if (overview !== null && overview.ring.checksum !== ring?.checksum) ask("ring").then(setRing, () => {});
   }, [overview]);
+  const hasPlan = plan?.seen !== undefined;
+  useEffect(() => {
+    // A lookup may have pushed the ring, which shows the plan, out of the side column.
+    side.current?.scrollTo({ top: hasPlan ? side.current.scrollHeight : 0 });
+  }, [hasPlan]);
   const marks = useMemo(() => marksOf(ring?.members ?? []), [ring]);
   if (overview === null) return html`<${Banner} source=${source} />`;
   const { members, change } = overview;
@@ -77,7 +83,7 @@ function Page() {
       <${Top} ...${{ source, onFind }} />
       <${Slow} ...${{ members, marks, source }} />
     </main>
-    <aside class=${asOf ? "old" : ""}>
+    <aside ref=${side} class=${asOf ? "old" : ""}>
       <${Keys} ...${{ marks, lookup, onPoint: setPointed }} />
       ${ring && html`
         <${Ring} plan=${plan?.seen ?? null} place=${lookup.found?.place ?? null} onPoint=${setPointed}

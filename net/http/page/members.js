@@ -4,7 +4,7 @@ import { html, useState } from "./preact.js";
 import { Plan } from "./plan.js";
 import { Mark } from "./ring.js";
 import { compare } from "./ring_shape.js";
-import { useFew } from "./health.js";
+import { hasCurrentReport, useFew } from "./health.js";
 import { Heading } from "./source.js";
 import { duration, number, size } from "./words.js";
 
@@ -63,7 +63,7 @@ const COLUMNS = [
 ];
 
 function figureOf(member, column) {
-  return member.summary === null ? null : COLUMNS[column].figure(member);
+  return hasCurrentReport(member) ? COLUMNS[column].figure(member) : null;
 }
 
 export function Members({ overview, asOf, marks, pointed, onPoint, plan, onPlan }) {
@@ -126,7 +126,8 @@ function sort(members, { column, isUp }) {
 function Row({ member, mark, version, asOf, pointed, onPoint, onPlan }) {
   const { id, address, zone, liveness, silentMs, summary, overdueMs } = member;
   const isAway = liveness !== "alive";
-  const isOverdue = overdueMs !== undefined;
+  const hasFigures = hasCurrentReport(member);
+  const silence = overdueMs === undefined ? "" : ` for ${duration(overdueMs)}`;
   const tone = version && summary?.version !== version ? "warning" : "";
   return html`
     <tr class=${pointed === id ? "pointed" : ""} onPointerEnter=${() => onPoint(id)} onPointerLeave=${() =>
@@ -134,16 +135,15 @@ function Row({ member, mark, version, asOf, pointed, onPoint, onPlan }) {
       <th scope="row"><${Mark} mark=${mark} isAway=${isAway} /> <span class="address">${address}</span>
         <small class="details">zone ${zone}${summary &&
           html`, <span class=${tone}>v${summary.version}</span>`}
-          ${isOverdue && html`, <span class="warning">figures from ${duration(overdueMs)} ago</span>`}
-          ${!isAway && !summary && html`, <span class="warning">no report</span>`}
         </small></th>
-      <td class=${`state ${liveness}`} colspan=${summary ? 1 : 1 + COLUMNS.length}>
+      <td class=${`state ${liveness}`} colspan=${hasFigures ? 1 : 1 + COLUMNS.length}>
         ${(asOf ? PAST_STATES : STATES)[liveness]}
         ${member.isStaged && html`<small> (staged)</small>`}
+        ${!isAway && !hasFigures && html`<small class="warning"> (no report${silence})</small>`}
         ${isAway && html`<small> for ${duration(silentMs)}</small>`}</td>
-      ${summary && COLUMNS.map(({ name, text }, column) => {
+      ${hasFigures && COLUMNS.map(({ name, text }, column) => {
         const figure = figureOf(member, column);
-        const style = `figure ${figure === null ? "unknown" : ""} ${isOverdue ? "overdue" : ""}`;
+        const style = figure === null ? "figure unknown" : "figure";
         return html`<td class=${style} data-name=${name}>${figure !== null && text(figure, summary)}</td>`;
       })}
       <td class="act"><button class="plain" aria-label=${`Change ${address}`}

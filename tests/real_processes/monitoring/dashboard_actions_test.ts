@@ -173,7 +173,7 @@ test("dashboard: a hot key of Redis database 1 can be looked up, and its slow sc
 });
 
 test("dashboard: a plan replaces a lookup in the ring; Escape closes the newest part, and the focus goes back", async () => {
-  const { second, openAs } = await cluster();
+  const { client, second, openAs } = await cluster();
   await using shown = await openAs("boss");
   const { page, errors } = shown;
   const escape = async (selector: string) => {
@@ -182,11 +182,16 @@ test("dashboard: a plan replaces a lookup in the ring; Escape closes the newest 
     await page.locator(selector).waitFor({ state: "hidden" });
   };
   await page.getByRole("button", { name: "Count calls" }).press("Enter");
-  await find(page, "greeting");
+  await client.set("long", "line\n".repeat(99), PATIENT);
+  await find(page, "long");
   const change = page.getByRole("button", { name: `Change ${second}` });
   await change.press("Enter");
   await shows(page, ".plan [role=status]", /The cluster will then have 1 member/);
   assertEquals(await page.locator(".ring .place").count(), 0);
+  await until("the ring in sight", async () => {
+    const { y, height } = (await page.locator(".ring svg").boundingBox())!;
+    return y >= 0 && y + height <= page.viewportSize()!.height;
+  });
   await escape("section.plan");
   assertEquals([await focusOf(page), await page.locator(".ring .place").count()], [`Change ${second}`, 1]);
   await change.press("Enter");
