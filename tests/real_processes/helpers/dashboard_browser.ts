@@ -84,10 +84,9 @@ export async function find(page: Page, key: string): Promise<void> {
   await page.locator(".replicas li").first().waitFor();
 }
 
-/** Waits until the text of an element matches, and returns that text. Each attempt first skips `skipMs`. */
-export async function shows(page: Page, selector: string, pattern: RegExp, skipMs = 0): Promise<string> {
+/** Waits until the text of an element matches, and returns that text. */
+export async function shows(page: Page, selector: string, pattern: RegExp): Promise<string> {
   return await until(`${pattern} in ${selector}`, async () => {
-    if (skipMs > 0) await page.clock.fastForward(skipMs);
     const text = await page.locator(selector).innerText({ timeout: 1_000 });
     assertMatch(text, pattern);
     return text;

@@ -112,15 +112,16 @@ test("dashboard: the charts and the slowest requests say which members they leav
   const error = { code: "not-found", message: "there is no /v1/slowest" };
   await page.route("**/v1/slowest", (route) => route.fulfill({ status: 404, json: { error } }));
   await page.route("**/v1/slow-requests", (route) => route.fulfill({ json: [] }));
+  await page.clock.fastForward(5_000);
   await shows(
     page,
     ".slow",
     /No slow requests in the last ten minutes, on the node that serves this page/,
-    5_000,
   );
   await page.unrouteAll();
   await server.stop();
-  const text = await shows(page, ".slow", /The node is not responding/, 5_000);
+  await page.clock.fastForward(5_000);
+  const text = await shows(page, ".slow", /The node is not responding/);
   assertEquals([text.includes("No slow requests"), errors], [false, []]);
 });
 
@@ -131,8 +132,10 @@ test("dashboard: an arrow key or a tap does not stop the charts, and the cursor 
   const plot = page.locator(".plot").first();
   const when = page.locator(".charts .when");
   const pointAndRelease = async (point: () => Promise<void>, release: () => Promise<void>) => {
-    await point();
-    const pointed = await shows(page, ".charts .when", /^\d\d:/);
+    const pointed = await until("the cursor", async () => {
+      await point();
+      return await when.innerText() || null;
+    });
     await until("the charts to move on", async () => {
       server.advance();
       return await when.innerText() !== pointed;
