@@ -11,7 +11,7 @@ export const TABLET = { width: 1024, height: 768 };
 export const PHONE = { width: 390, height: 844 };
 
 /** A page in a browser, which also collects every error. */
-export interface Shown extends AsyncDisposable {
+export interface OpenDashboard extends AsyncDisposable {
   readonly page: Page;
   /** Errors of scripts, and everything that the content security policy has refused. */
   readonly errors: readonly string[];
@@ -20,7 +20,10 @@ export interface Shown extends AsyncDisposable {
 let browser: Browser | undefined;
 
 /** Opens the dashboard in a new window. `page.clock` can fast-forward its timers, which otherwise run as usual. */
-export async function open(url: string, options: Parameters<Browser["newContext"]>[0] = {}): Promise<Shown> {
+export async function open(
+  url: string,
+  options: Parameters<Browser["newContext"]>[0] = {},
+): Promise<OpenDashboard> {
   // The sandbox of Chromium does not work for root, and these pages are our own.
   browser ??= await chromium.launch({ executablePath: CHROMIUM!, args: ["--no-sandbox", "--disable-gpu"] });
   const context = await browser.newContext({ viewport: LAPTOP, ...options });
