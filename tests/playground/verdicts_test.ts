@@ -72,7 +72,12 @@ Deno.test("a write that its shopper has replaced elsewhere is not lost with its 
 });
 
 Deno.test("no write is called lost while a paused node may have received it", async () => {
-  for (const end of ["resume", "kill"] as const) {
+  const endings = [["resume", /is on a disk again/, "✓-"], [
+    "kill",
+    /an acknowledged write is lost/,
+    "✓✓",
+  ]] as const;
+  for (const [end, sentence, goals] of endings) {
     const play = await start("loss");
     const wiped = await play(
       quorum(2, 1),
@@ -83,10 +88,8 @@ Deno.test("no write is called lost while a paused node may have received it", as
     assertMatch(wiped.said, /resume or kill n4 to find out/);
     assertEquals(wiped.goals, "✓-");
     const ended = await play(onNodes(end, "n4"));
-    const isHeld = ended.snapshot.nodes.some(({ copy }) =>
-      copy?.siblings.some(({ value }) => value === "milk, bread")
-    );
-    assertEquals(ended.goals, isHeld ? "✓-" : "✓✓");
+    assertMatch(ended.said, sentence);
+    assertEquals(ended.goals, goals);
   }
 });
 

@@ -77,16 +77,16 @@ export class WriteLedger {
       .map((entry) => owners.filter(({ object }) => !isKeptIn(object, entry)).map(({ name }) => name));
   }
 
-  /** Compares all writes with the disks. Returns the writes that have just gone missing or been lost. */
+  /** Compares all writes with the disks. Returns the writes whose fate has changed. */
   review(): AcknowledgedWrite[] {
-    const vanished: AcknowledgedWrite[] = [];
+    const changed: AcknowledgedWrite[] = [];
     for (const [key, entries] of Map.groupBy(this.#entries, ({ write }) => write.key)) {
       const objects = this.world.objectsOf(key);
       const owners = this.#ownersOf(key);
       for (const entry of entries) {
         const { write } = entry;
         const fate = this.#fateOf(entry, objects);
-        if (fate !== "kept" && fate !== write.fate) vanished.push(write);
+        if (fate !== write.fate) changed.push(write);
         write.fate = fate;
         const isOnAllOwners = owners.every(({ object }) => isKeptIn(object, entry));
         write.hasReachedAllOwners ||= isOnAllOwners;
@@ -95,7 +95,7 @@ export class WriteLedger {
         if (isReplaced || fate === "lost") this.#entries.delete(entry);
       }
     }
-    return vanished;
+    return changed;
   }
 
   #fateOf(entry: LedgerEntry, objects: readonly StoredObject[]): AcknowledgedWrite["fate"] {

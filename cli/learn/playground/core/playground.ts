@@ -23,7 +23,7 @@ import { WriteLedger } from "./ledger.ts";
 import type { PlaygroundRun } from "./link.ts";
 import { addNode, removeNode, retireFormerMembers } from "./members.ts";
 import { RepairLog } from "./repairs.ts";
-import { narrateCall, narrateEffects, quoted, withLosses } from "./sentences.ts";
+import { narrateCall, narrateEffects, quoted, withFates } from "./sentences.ts";
 import { Shoppers } from "./shoppers.ts";
 import { takeSnapshot, TREE_DEPTH } from "./snapshot.ts";
 import type { Beat, Controls, Episode, Narration, PlaygroundView } from "./views.ts";
@@ -140,10 +140,10 @@ export class Playground {
       if (!world.members.includes(controls.via[who])) controls.via[who] = world.members[0]!;
     }
 
-    const vanished = this.#ledger.review().filter(({ key }) => this.#keys.has(key));
+    const changed = this.#ledger.review().filter(({ key }) => this.#keys.has(key));
     const episode = finishShown(ending);
     const narration = call ? narrateCall(call, ending!, episode) : narrateEffects(said, episode);
-    this.#story.push(withLosses(narration, vanished, episode.after));
+    this.#story.push(withFates(narration, changed, episode.after));
     if (finishCart !== null) {
       this.#history.push(finishCart(call?.key === CART ? ending : null));
       this.#reached = this.#goals.map(({ isMet }) => isMet(this.#history, controls.via));

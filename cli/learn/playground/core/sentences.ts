@@ -175,13 +175,17 @@ export function narrateEffects(said: string, { action, before, after, repairs }:
   return { tone: "warn", text: `${said} The copy on ${namesOf(stale)} is stale: it lacks a write.` };
 }
 
-/** Extends a narration with the writes that have just left the last disk. */
-export function withLosses(
+/** Extends a narration with the writes that have just left the last disk, or were missing and have reappeared. */
+export function withFates(
   narration: Narration,
-  vanished: readonly AcknowledgedWrite[],
+  changed: readonly AcknowledgedWrite[],
   snapshot: ClusterSnapshot,
 ): Narration {
-  if (vanished.length === 0) return narration;
+  if (changed.length === 0) return narration;
+  const vanished = changed.filter(({ fate }) => fate !== "kept");
+  if (vanished.length === 0) {
+    return { ...narration, text: `${narration.text} The missing write is on a disk again.` };
+  }
   if (vanished.some(({ fate }) => fate === "missing")) {
     const paused = namesOf(snapshot.nodes.filter(({ state }) => state === "paused"));
     const text =
