@@ -64,15 +64,15 @@ type Socket = IncomingMessage["socket"];
 
 export type Answerer = (request: HttpRequest) => HttpAnswer | Promise<HttpAnswer>;
 
-/** The time limits for the headers, and for a whole request. */
-const REQUEST_LIMITS = { headersMs: 10_000, requestMs: 60_000 };
-/**
- * A keep-alive connection is closed if no new request begins within this time after the last answer. Proxies usually
- * close theirs after 60 s. If the node closed first, a proxy could send a request into a connection that is closing.
- */
-const IDLE_MS = 75_000;
-/** A connection without any traffic is closed after this time, which is longer than any request may take. */
-const SILENT_MS = 90_000;
+const TIME_LIMITS = {
+  headersMs: 10_000,
+  requestMs: 60_000,
+  /**
+   * A connection without any traffic is closed after this time, which is longer than any request may take. Proxies
+   * usually close idle ones after 60 s. If the node closed first, a request could arrive at a closing connection.
+   */
+  silentMs: 90_000,
+};
 /** How often `node:http` looks for requests that take too long. */
 const POLL_MS = 1_000;
 /**
@@ -125,14 +125,14 @@ export class HttpPort {
   private constructor(
     readonly options: HttpOptions,
     readonly node: HttpPortServices,
-    { headersMs, requestMs }: typeof REQUEST_LIMITS,
+    { headersMs, requestMs, silentMs }: typeof TIME_LIMITS,
   ) {
     this.#certificates = listCertificates(options);
     this.publicUrl = options.url === undefined ? null : readPublicUrl(options.url);
     const limits = {
       headersTimeout: headersMs,
       requestTimeout: requestMs,
-      keepAliveTimeout: IDLE_MS,
+      keepAliveTimeout: 0, // a second timeout would make `node:http` create two timers for each request
       connectionsCheckingInterval: POLL_MS,
       highWaterMark: SMALL_REQUEST_BYTES, // pause the socket early while a body waits for memory
       maxHeaderSize: HEADERS_BYTES,
@@ -156,7 +156,7 @@ export class HttpPort {
     server.on("connection", (tcp) => this.#onAccept(tcp, handOver));
     server.on("secureConnection", (socket) => this.#setUp(socket, () => this.#onConnection(socket)));
     server.on("request", (request, response) => this.#onRequest(request, response, false));
-    server.timeout = SILENT_MS;
+    server.timeout = silentMs;
     server.maxHeadersCount = MAX_HEADERS + 1; // one extra, to detect a request with too many headers
     // The request has the header `Expect: 100-continue`: the client sends the body only after the node has agreed.
     server.on("checkContinue", (request, response) => this.#onRequest(request, response, true));
@@ -168,11 +168,11 @@ export class HttpPort {
   static async open(
     options: HttpOptions,
     node: HttpPortServices,
-    limits = REQUEST_LIMITS,
+    limits: Partial<typeof TIME_LIMITS> = {},
   ): Promise<HttpPort> {
     validateCertificate(options);
     const { port, host = SETTINGS["http.host"].byDefault } = options;
-    const opened = new HttpPort(options, node, limits);
+    const opened = new HttpPort(options, node, { ...TIME_LIMITS, ...limits });
     const address = { host, port, backlog: LIMITS.newcomers };
     const server = opened.#server.listen(address);
     await once(server, "listening").catch((error) => {

@@ -203,6 +203,9 @@ const PROTECTION = {
   "x-content-type-options": "nosniff",
 };
 
+/** Asks clients to close an idle connection well before the node does (`silentMs` in `http_port.ts`). */
+const KEEP_ALIVE = "timeout=75";
+
 /**
  * Write an answer; for `HEAD`, only its headers. Returns true if the answer is a stream, which stays open.
  *
@@ -221,6 +224,7 @@ export function writeAnswer(
   const hasLength = begin === undefined && status !== 204 && status !== 304;
   response.writeHead(status, {
     ...PROTECTION,
+    "keep-alive": KEEP_ALIVE,
     ...headers,
     ...(hasLength && { "content-length": String(bytes?.length ?? 0) }),
   });

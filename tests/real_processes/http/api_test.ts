@@ -362,6 +362,17 @@ Deno.test("FAULTS 14: a request whose headers or body come too slowly is answere
   assertMatch(good, /^HTTP\/1\.1 200 OK.*abc$/s);
 });
 
+Deno.test("HTTP: an answer says how long its connection may be idle, and the node closes a silent one", async () => {
+  using http = await openSecuredPort({ silentMs: 3_000 });
+  http.answerWith(() => ({ status: 204 }));
+  using connection = await connectWithTls(http.port);
+  await connection.write(new TextEncoder().encode("GET /a HTTP/1.1\r\nHost: a\r\n\r\n"));
+  const bytes = new Uint8Array(4096);
+  const answer = new TextDecoder().decode(bytes.subarray(0, await connection.read(bytes) ?? 0));
+  assertMatch(answer, /^HTTP\/1\.1 204 .*\r\nkeep-alive: timeout=75\r\n.*Connection: keep-alive\r\n/s);
+  assertEquals(await connection.read(bytes).catch(() => null), null);
+});
+
 Deno.test("FAULTS 15: if a client disconnects before it has sent a whole HTTP request, nothing is done", async () => {
   using http = await openPort();
   const headers = "PUT /a HTTP/1.1\r\nHost: a\r\n";
