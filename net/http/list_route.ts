@@ -6,7 +6,7 @@ import { concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { formatWithinBudget } from "./conversion.ts";
 import { failed, formattedJson } from "./http_message.ts";
-import { COMMA, OPTIONS, valuesJson } from "./key_routes.ts";
+import { COMMA, OPTIONS, TRACE_HEADER, valuesJson } from "./key_routes.ts";
 import { describeAnswer } from "./openapi.ts";
 import { bytes, flag, required, text } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
@@ -23,6 +23,7 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
       "A listing is neither linearizable nor a snapshot, but a key that exists throughout is returned " +
       "exactly once. A response may have fewer entries than `limit`, or none, even if more follow: the " +
       "listing ends when `cursor` is null.",
+    headers: TRACE_HEADER,
     query: {
       prefix: required(
         bytes(

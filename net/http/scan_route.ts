@@ -2,7 +2,7 @@ import { type KeysPosition, MAX_LISTED } from "../../actors/messages/listing_pro
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { OPTIONS } from "./key_routes.ts";
+import { OPTIONS, TRACE_HEADER } from "./key_routes.ts";
 import { failed, formattedJson } from "./http_message.ts";
 import { bytes, text, whole } from "./parameters.ts";
 import { type Route, route } from "./route.ts";
@@ -51,6 +51,7 @@ export function scanRoute(kv: Pick<Kv, "ask">): Route {
     description:
       "A key that exists during the whole listing is returned at least once. A response may have fewer keys " +
       "than `limit`, or none, even if more follow: the listing ends when `cursor` is null.",
+    headers: TRACE_HEADER,
     query: {
       prefix: bytes(LIMITS.keyBytes, "Only list keys that begin with these bytes. Default: all keys."),
       cursor: CURSOR,
