@@ -185,9 +185,9 @@ export class GetOperation implements Operation<GetResult> {
   }
 
   #explainShortage(): GetResult {
-    const { shortage, available } = this.#read;
+    const { shortage, hasOneReplica } = this.#read;
     const isPlainGet = this.consistency.kind !== "majority" && !this.call.isForUpdate;
-    if (!isPlainGet || shortage.code !== "quorum-unmet" || available === 0) return shortage;
+    if (!isPlainGet || shortage.code !== "quorum-unmet" || !hasOneReplica) return shortage;
     return {
       ...shortage,
       message:
