@@ -30,7 +30,7 @@ export const exportKeys = command({
   details: "Without FILE it writes to standard output. Each line has one key with all its values.\n" +
     "The cluster keeps serving requests. Keys that are written during the export may be missing.\n" +
     "Until the file is complete, its name ends with .part. If a node or a replica does not respond, the export\n" +
-    "waits for up to a minute, and then fails.\n" +
+    "waits for up to a minute, and then fails. If the cluster reports lost data, it exports the rest and exits 8.\n" +
     "--format redis writes commands for redis-cli --pipe, which replace each key in Redis 6.2 or later. It leaves\n" +
     "out locks, and the siblings that Redis clients do not see, and reports both counts on standard error.",
   examples: [
@@ -77,8 +77,24 @@ export const exportKeys = command({
       });
     }
     if (redis && !terminal.abandoned) terminal.err(describeLeftOut(redis, flags.json));
+    if (!await reportsLoss(client, context)) return EXIT.done;
+    terminal.err(flags.json ? `${JSON.stringify({ risks: [LOSS_RISK] })}\n` : `unsafe: ${LOSS_RISK}\n`);
+    return EXIT.partial;
   },
 });
+
+const LOSS_RISK =
+  "the cluster reports lost data, so keys may be missing from this export or have older values; " +
+  "keep your earlier exports, and see denamo status";
+
+/** Whether any member has lost data. Call it after an export, whose reads may discover the loss. Any user may ask. */
+async function reportsLoss(client: NodeClient, context: Context): Promise<boolean> {
+  const { problems } = await withRetries(
+    await context.environment(),
+    () => client.admin("health", {}, REQUEST),
+  );
+  return problems.some(({ code }) => code === "data-lost");
+}
 
 function describeLeftOut({ leftOut }: RedisExport, asJson: boolean): string {
   if (asJson) return `${JSON.stringify({ leftOut })}\n`;

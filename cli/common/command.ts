@@ -28,7 +28,7 @@ export const EXIT = {
   connect: 6,
   /** The condition of a write did not hold, so nothing was written. */
   condition: 7,
-  /** Partial success: an import may have missed some keys, a backup has risks, or a damaged backup was restored. */
+  /** Partial success: an import may have missed keys, a backup or export is unsafe, or a restored backup is damaged. */
   partial: 8,
   /** A restart will not help: the node was removed from its cluster, or must not use its data directory. */
   permanent: 9,

@@ -83,6 +83,11 @@ Deno.test("users: a user can do what the role allows, at every node, until the u
     const keysOf = (client: Client, prefix = "") => Array.fromAsync(client.keys({ prefix }));
     assertEquals((await keysOf(root)).sort(), ["cart:7", "session:7"]);
     assertEquals(await keysOf(shop), ["cart:7"]);
+    const exported = await new Deno.Command(Deno.execPath(), {
+      args: [...denoRun(), "export", "-p", `${ports[0]}`],
+      env: { DENAMO_USER_PATH: file },
+    }).output();
+    assertEquals([exported.code, JSON.parse(new TextDecoder().decode(exported.stdout)).key], [0, "cart:7"]);
     assertMatch(
       await refusal(keysOf(shop, "session:")),
       /^forbidden: user shop may not read keys with this prefix/,

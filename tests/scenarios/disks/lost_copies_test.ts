@@ -52,6 +52,11 @@ Deno.test("if all members lose their stores, each reports it across restarts, un
     assertEquals(code, 8, output);
     assertMatch(output, /has lost data that had no other replica/);
     assertMatch(output, /3 of 3 members backed up: the data that the cluster has lost is missing\n/);
+    for (const line of ["export", "export --format redis", "export --json"]) {
+      const exported = await denamo(stage, line);
+      assertEquals(exported.code, 8, exported.output);
+      assertMatch(exported.output, /the cluster reports lost data/);
+    }
     for (const index of ALL) {
       assertEquals(await listReporting(stage, 3), ALL);
       assert((await denamo(stage, "health --strict")).code !== 0);
@@ -60,6 +65,18 @@ Deno.test("if all members lose their stores, each reports it across restarts, un
     await assertNoReport(stage, 3);
     assertEquals((await denamo(stage, "health --strict")).code, 0);
     assertEquals((await denamo(stage, "backup --all /later")).code, 0);
+    assertEquals(await denamo(stage, "export"), { code: 0, output: "" });
+  }));
+
+Deno.test("while two members refill and the third is down, a read does not count them as available", () =>
+  withPast({ engine: "lsm", nodes: 3 }, async (stage) => {
+    await startAll(stage, killAll(stage, 3).slice(0, 2).map((files) => withoutStore(files, "lsm")));
+    await stage.sleep(WARM_MS);
+    const { code, output } = await denamo(stage, "get k1");
+    assertEquals(code, 5, output);
+    assertMatch(output, /at most 1 of 3 replicas are available.* still fetching its data/);
+    assert(!output.includes("(r) of 1"), output);
+    assertMatch((await denamo(stage, "get k1 -r 1")).output, /only 0 of 3 replicas are available/);
   }));
 
 testWithSubstitutes(
@@ -107,6 +124,7 @@ Deno.test("with a replication factor of 1, every member shows the loss of one, w
     );
     await sleep(WARM_MS);
     assertEquals([listMarked(stage, 3), await listReporting(stage, 3)], [[1], ALL]);
+    assertEquals((await denamo(stage, "export")).code, 8);
     const { id, address } = cluster.node(1);
     const health = await denamo(stage, "health --strict");
     assert(health.code !== 0 && health.output.includes(`data was lost: ${address}`), health.output);
