@@ -69,6 +69,16 @@ const INVALID_LINES: Record<string, readonly [line: () => string, says: string]>
     () => line("k", { value: "v", contentType: "application/vnd.denamo.HASH" }),
     "is reserved",
   ],
+  "text in place of base64": [() => line("k", { value_base64: "hello world" }), "base64 without white space"],
+  "a space in base64": [() => line("k", { set: [{ base64: "some text" }] }), "expected each member as text"],
+  "leftover bits in base64": [
+    () => '{"key_base64":"user42","values":[{"value":"v"}]}\n',
+    '"key_base64" with base64',
+  ],
+  "a value outside of a list": [
+    () => '{"key":"a","value":"x"}\n',
+    'the form {"key":"user:1","values":[{"value":',
+  ],
   "no values": [() => line("k"), "the key has no value"],
   "only a delete": [() => line("k", { deleted: true }), "cannot delete a key"],
   "a comma at its end": [() => GOOD.replace("\n", ",\n"), "a comma follows"],
@@ -133,6 +143,12 @@ Deno.test("import reads concatenated files with byte order marks, CRLF and blank
   const text = [GOOD, LAST].map((part) => `\ufeff${part}\n`.replaceAll("\n", "\r\n")).join("");
   const { code, store } = await importing(text, "keys");
   assertEquals([code, [...store.keys()]], [0, ["good", "last"]]);
+});
+
+Deno.test("import reads base64 with and without its padding", async () => {
+  const forms = ["/w==", "/w", "/wA=", "/wA", ""];
+  const { store } = await importing(line("k", ...forms.map((value_base64) => ({ value_base64 }))), "keys");
+  assertEquals(store.get("k")?.map((bytes) => bytes.toHex()), ["ff", "ff", "ff00", "ff00", ""]);
 });
 
 Deno.test("import refuses to skip more lines than its input has", async () => {

@@ -4,7 +4,7 @@ import { decodeLatin1 } from "../../storage/util/bytes.ts";
 
 /** How many bytes at the start of the input are searched for a signature. */
 const HEAD_BYTES = 64;
-const EXAMPLE = '{"key":"user:1","values":[{"value":"ann"}]}';
+export const LINE_FORM = 'each line must have the form {"key":"user:1","values":[{"value":"ann"}]}';
 
 function compressedWith(program: string): string {
   return `compressed with ${program}; run: ${program} -dc FILE | denamo import -`;
@@ -42,7 +42,7 @@ export function describeFormat(head: Uint8Array): string | null {
 export function parseObject(line: string): unknown {
   if (!line.startsWith("{")) {
     const found = /^[^[].*[,;\t]/.test(line) ? "this looks like CSV" : "this is not a JSON object";
-    throw new Error(`${found}; each line must have the form ${EXAMPLE}`);
+    throw new Error(`${found}; ${LINE_FORM}`);
   }
   try {
     return JSON.parse(line);

@@ -12,9 +12,10 @@ import { LOCKS_DATABASE, storedKeyOf } from "../../actors/dynamo/object/stored_k
 import { hashKey } from "../../storage/keys/key_table.ts";
 import { buildFilter, emptyFilter, filterHash, mayHold } from "../../storage/lsm/bloom.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { SchemaError } from "../../storage/util/schema.ts";
 import { CommandError, EXIT, reasonOf } from "./command.ts";
 import { type ExportedKey, readLine } from "./exported.ts";
-import { parseObject } from "./import_formats.ts";
+import { LINE_FORM, parseObject } from "./import_formats.ts";
 import { counted } from "./paint.ts";
 import { Progress } from "./progress.ts";
 import type { Terminal } from "./terminal.ts";
@@ -86,7 +87,8 @@ export class ImportInput implements AsyncIterable<InputLine> {
       const successor = this.successors?.get(idOf(content)) ?? number;
       return successor > number ? null : content;
     } catch (error) {
-      throw new CommandError(`line ${number}: ${reasonOf(error)}`);
+      const advice = error instanceof SchemaError ? `; ${LINE_FORM}` : "";
+      throw new CommandError(`line ${number}: ${reasonOf(error)}${advice}`);
     }
   }
 }

@@ -141,7 +141,10 @@ function parseOperations(body: unknown) {
     const bytes = (name: string) => {
       const bytes = readShownBytes(name, fields);
       if (bytes !== null) return bytes;
-      throw refusal("bad-request", `[${at}]: expected ${name} as text, or ${name}_base64`);
+      throw refusal(
+        "bad-request",
+        `[${at}]: expected ${name} as text, or ${name}_base64 as base64 without white space`,
+      );
     };
     const seen = context === undefined ? null : parseContext(context);
     const lifetime = ttl === undefined ? {} : { ttlMs: ttl * 1000 };

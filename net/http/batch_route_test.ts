@@ -32,6 +32,8 @@ Deno.test("a batch has one result for each operation, and operations on one key 
       [[{ op: "get" }], /^\[0\]: expected key as text, or key_base64/],
       [[{ op: "put", key: "a" }], /^\[0\]: expected value as text/],
       [[{ op: "put", key: "a", value: "1", value_base64: "/w==" }], /^\[0\]: expected value as text/],
+      [[{ op: "put", key: "a", value_base64: "hello world" }], /^\[0\]: .* value_base64 as base64/],
+      [[{ op: "get", key_base64: "user42" }], /^\[0\]: .* key_base64 as base64/],
       [[{ op: "get", kee: "a" }], /^\[0\]\.kee: expected no field but/],
       [[{ op: "put", key: "a", value: "1", ttl: 0 }], /^\[0\]\.ttl: expected a whole number from 1/],
     ] as const

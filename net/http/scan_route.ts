@@ -1,7 +1,7 @@
 import { type KeysPosition, MAX_LISTED } from "../../actors/messages/listing_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
-import { shownBytes } from "../../storage/util/shown_bytes.ts";
+import { decodeBase64, shownBytes } from "../../storage/util/shown_bytes.ts";
 import { OPTIONS, TRACE_HEADER } from "./key_routes.ts";
 import { failed, formattedJson } from "./http_message.ts";
 import { bytes, text, whole } from "./parameters.ts";
@@ -30,12 +30,9 @@ export function readCursor(text: string): KeysPosition | undefined {
   // The partition number may be one past the last partition. That number marks the end of a listing.
   if (partition === undefined || Number(partition) > LIMITS.partitions) return undefined;
   if (key === undefined) return { partition: Number(partition), after: null };
-  try {
-    const after = Uint8Array.fromBase64(key, { alphabet: "base64url" });
-    return after.length > LIMITS.storedKeyBytes ? undefined : { partition: Number(partition), after };
-  } catch {
-    return undefined;
-  }
+  const after = decodeBase64(key, "base64url");
+  if (after === null || after.length > LIMITS.storedKeyBytes) return undefined;
+  return { partition: Number(partition), after };
 }
 
 const CURSOR = text(

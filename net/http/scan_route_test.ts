@@ -14,7 +14,7 @@ Deno.test("a listing continues at the position in its cursor, and an invalid cur
   });
   fc.assert(fc.property(anyPlace, (place) => assertEquals(readCursor(formatCursor(place)), place)));
   const long = formatCursor({ partition: 0, after: new Uint8Array(LIMITS.storedKeyBytes + 1) });
-  for (const text of ["", "-1", "65537", "1.", "1.!", "1.a", "1.ab.cd", "1e3", long]) {
+  for (const text of ["", "-1", "65537", "1.", "1.!", "1.a", "1.ab", "1.ab.cd", "1e3", long]) {
     assertEquals(readCursor(text), undefined, text);
   }
 });

@@ -13,8 +13,17 @@ export function readShownBytes(name: string, fields: Readonly<Record<string, unk
   const [text, base64] = [fields[name], fields[`${name}_base64`]];
   if (typeof text === "string" && base64 === undefined) return text.isWellFormed() ? encodeUtf8(text) : null;
   if (typeof base64 !== "string" || text !== undefined) return null;
+  return decodeBase64(base64);
+}
+
+/**
+ * Decodes base64, with or without its padding. Returns null for any text that no encoder writes: by itself,
+ * `fromBase64` skips white space and leftover bits, and so would turn "hello world" into seven arbitrary bytes.
+ */
+export function decodeBase64(text: string, alphabet: "base64" | "base64url" = "base64"): Uint8Array | null {
   try {
-    return Uint8Array.fromBase64(base64);
+    const bytes = Uint8Array.fromBase64(text, { alphabet });
+    return bytes.toBase64({ alphabet, omitPadding: !text.endsWith("=") }) === text ? bytes : null;
   } catch {
     return null;
   }
