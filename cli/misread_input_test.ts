@@ -100,6 +100,7 @@ Deno.test("a zone with a leftover is rejected by nodes and clients", async () =>
     "New\u00a0York": "a no-break space",
     "'east'": "quotes",
     "${ZONE}": "not expanded",
+    "Rack # 3": 'contains " #", which looks like a comment',
   };
   for (const [zone, cause] of Object.entries(zones)) {
     assertIncludes(await refusal(["server", "--zone", zone]), cause);
@@ -108,6 +109,8 @@ Deno.test("a zone with a leftover is rejected by nodes and clients", async () =>
     assertThrows(() => resolveSettings({ zone }), RangeError, cause);
     await assertRejects(() => connect({ zone }), Error, cause);
   }
+  assertIncludes(await refusal(["server", "--zone", "Rack # 3"]), 'expected a literal name, not "Rack # 3"');
+  assertIncludes(await refusal(["server", "--zone", "z".repeat(257)]), "it must have 1 to 256 bytes");
 });
 
 Deno.test("a number with a unit is rejected with the unit that the setting has", async () => {
@@ -119,7 +122,11 @@ Deno.test("a number with a unit is rejected with the unit that the setting has",
 
 Deno.test("only commas separate the prefixes of a user", async () => {
   const line = ["user", "rights", "york", "--role", "read", "--prefixes"];
-  const cases = { "New York:": ["New York:"], "New York:,a:, b:": ["New York:", "a:", "b:"] };
+  const cases = {
+    "New York:": ["New York:"],
+    "New York:,a:, b:": ["New York:", "a:", "b:"],
+    '{tag},task:{ann}:,["users",#chat,a*b': ["{tag}", "task:{ann}:", '["users"', "#chat", "a*b"],
+  };
   for (const [text, prefixes] of Object.entries(cases)) {
     const world = new CliWorld({ admin: { changeUser: { ok: true } } });
     assertEquals(await run([...line, text], world), 0);
@@ -129,9 +136,58 @@ Deno.test("only commas separate the prefixes of a user", async () => {
       password: null,
     }]]);
   }
-  for (const text of ["New ", "a: ,b:", "a:\nb:"]) {
-    assertIncludes(await refusal([...line, text]), "white space");
+});
+
+Deno.test("a prefix with a leftover, a JSON list and a pattern are rejected", async () => {
+  const cases = {
+    "New ": "white space",
+    "a: ,b:": "white space",
+    "a:\nb:": "a control character",
+    "'cart:'": "quotes",
+    "“cart:”": "quotes",
+    "'a:,b:'": "a stray quote",
+    "a:,$APP:": "not expanded",
+    '["a:"]': "a JSON list",
+    '["a:","b:"]': "a JSON list",
+    "cart:*": "prefixes are not patterns",
+  };
+  for (const [text, cause] of Object.entries(cases)) {
+    for (const line of [["add", "shop", "shop.user"], ["rights", "shop", "--role", "read"]]) {
+      assertIncludes(await refusal(["user", ...line, "--prefixes", text]), cause);
+    }
   }
+});
+
+Deno.test("a server rejects an empty variable that would leave it without its secret, certificate or data", async () => {
+  for (
+    const name of ["SECRET", "SECRET_PATH", "STORAGE_PATH", "CONFIG_PATH", "HTTP_CERTIFICATE", "HTTP_KEY"]
+  ) {
+    for (const text of ["", "\n", '""']) {
+      const variables = { [`DENAMO_${name}`]: text };
+      assertIncludes(await refusal(["server"], { variables }), `DENAMO_${name}: is empty`);
+    }
+  }
+});
+
+Deno.test("an empty variable counts as unset if another source has the setting, or if that is harmless", async () => {
+  const world = new CliWorld({
+    environment: new Simulation({ seed: 1 }).environment("node"),
+    files: { "node.json": '{"secret":{"path":"s"},"storage":{"path":"data"}}', s: SECRET },
+    variables: { DENAMO_SECRET: "", DENAMO_STORAGE_PATH: "", DENAMO_CONFIG_PATH: "", DENAMO_SEEDS: "" },
+  });
+  const running = run(["server", "--config-path", "node.json"], world);
+  await Promise.race([running, world.nodeStarts.promise]);
+  assertEquals([world.started?.secrets, world.started?.storage?.path], [[SECRET], "data"], world.stderr);
+  world.giveUp("the test has ended");
+  await running;
+});
+
+Deno.test("a configuration with single backslashes is told to double them", async () => {
+  const refusalOf = (f: string) => refusal(["server", "--config-path", "f"], { files: { f } });
+  for (const path of [String.raw`C:\Users\x`, String.raw`C:\users`]) {
+    assertIncludes(await refusalOf(`{"storage":{"path":"${path}"}}`), "double each backslash");
+  }
+  assert(!(await refusalOf(String.raw`{"storage":{"path":"C:\\Users\u00e9"},}`)).includes("backslash"));
 });
 
 Deno.test("a reference to a secret is not taken as the secret, and is not shown", async () => {
@@ -192,12 +248,14 @@ Deno.test("the API rejects a secret or a password that the command line would ha
   await assertRejects(() => connect(login), Error, "password ends with a newline");
 });
 
-Deno.test("the error for a secret file names a wrapped secret, a comment, quotes and a variable's name", async () => {
+Deno.test("the error for a secret file names a wrapped secret, a comment, quotes, a variable and a user", async () => {
   const cases = {
     [`${SECRET}${OTHER}\n${SECRET.slice(0, 22)}==\n`]: "wrapped over several lines",
     [`${SECRET} # production\n`]: "remove comments",
     [`"${SECRET}" \r\n`]: "quotes",
     [`DENAMO_SECRET=${SECRET}\n`]: "the name of a variable",
+    [`${JSON.stringify({ user: "shop", password: SECRET, authority: "-----BEGIN CERTIFICATE-----" })}\n`]:
+      "DENAMO_USER_PATH",
   };
   for (const [s, cause] of Object.entries(cases)) {
     assertIncludes(await refusal(["server", "--secret-path", "s"], { files: { s } }), cause);

@@ -147,6 +147,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   const number = flags["node-number"] as number | undefined ?? selected.number;
   const numbered = numberedConfig(resolved.config, number);
   problems.push(...resolved.problems, ...numbered.problems, ...settings.idleFields(resolved.config));
+  problems.push(...settings.emptyVariables(environment, resolved.config, path));
   const hasSecret = settings.bareText(environment[settings.SECRET_VARIABLE] ?? "") !== "";
   if (hasSecret && resolved.config["secret.path"] !== undefined) {
     problems.push(

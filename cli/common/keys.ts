@@ -46,6 +46,10 @@ export function secretsFrom(terminal: Terminal, path: string | undefined): strin
 
 /** Returns the secrets in the text of a file or a variable. Throws an error that names `source`, but no secret. */
 function parseSecrets(text: string, source: string, advice: string): string[] {
+  if (/^\s*\{.*"password"/s.test(text)) {
+    const remedy = `to log in as that user, name the file in ${USER_VARIABLE}_PATH`;
+    throw new Error(`${source}: expected the cluster secret, not a user's credentials; ${remedy}`);
+  }
   const secrets = splitSecrets(text);
   const areLong = secrets.length > 0 && secrets.every((secret) => secret.length >= LIMITS.secretChars);
   // Short words may be the parts of one template or path that contains spaces.

@@ -1,6 +1,7 @@
 /** The value types that flags can have: all types that settings use, plus those that only commands use. */
 
-import { list, parsed, type ValueKind } from "../../storage/util/value_kinds.ts";
+import { leftoverInPrefix } from "../../storage/util/leftovers.ts";
+import { list, name, parsed, type ValueKind, withoutLeftovers } from "../../storage/util/value_kinds.ts";
 
 export * from "../../storage/util/value_kinds.ts";
 
@@ -16,10 +17,9 @@ export const context: ValueKind<Uint8Array> = parsed(
  * probably a slip, but removing it would allow more keys.
  */
 export const prefixes: ValueKind<readonly string[]> = list(
-  parsed(
-    "prefixes without control characters or white space at either end, separated by commas",
-    "PREFIX",
-    (text) => /^\s|\s$|\p{Cc}/u.test(text) ? undefined : text,
+  withoutLeftovers(
+    { ...name("PREFIX"), expected: "literal prefixes, separated by commas" },
+    leftoverInPrefix,
   ),
   /, */,
 );

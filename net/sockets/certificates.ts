@@ -24,6 +24,11 @@ export function validateCertificate({ certificate, key }: PemFiles, group: "http
   }
   if (certificate === undefined || key === undefined) return;
   const chain = certificateBlocks(certificate).map(parseCertificate);
+  if (chain.length === 0 && certificate.includes("PRIVATE KEY-----")) {
+    throw refuse(
+      `${group}.certificate holds a private key, but no certificate; is it swapped with ${group}.key?`,
+    );
+  }
   if (!chain[0]) throw refuse(`${group}.certificate is not a valid certificate in PEM format`);
   if (chain.includes(null)) {
     throw refuse(`${group}.certificate contains an invalid certificate, or is cut off`);

@@ -17,15 +17,24 @@ const IN_ANY_TEXT: readonly Rule[] = [
   [/^(".*"|'.*'|“.*”|‘.*’)$/, "is enclosed in quotes"],
 ];
 
-const IN_NAMES: readonly Rule[] = [
+const IN_NAMES_AND_PREFIXES: readonly Rule[] = [
   ...IN_ANY_TEXT,
   [/[\u00a0\u2007\u202f]/, "contains a no-break space"],
-  [/^"|"$/, "has a stray quote"],
-  [/\s#(?!\d)/, "contains a comment"],
+  [/\s#(?!\d)/, 'contains " #", which looks like a comment'],
   [
     /^\$\w|\$[{(]|\$[A-Z_]{2}|%[A-Za-z_]{3}\w*%|^%[A-Za-z]\b|\{\{/,
     "contains a variable that was not expanded",
   ],
+];
+
+const IN_NAMES: readonly Rule[] = [...IN_NAMES_AND_PREFIXES, [/^"|"$/, "has a stray quote"]];
+
+/** A prefix may end with a quote, as `["users"` does for keys that are JSON arrays. */
+const IN_PREFIXES: readonly Rule[] = [
+  ...IN_NAMES_AND_PREFIXES,
+  [/^\[?["'].*["']\]$/, "is written as a JSON list"],
+  [/^["'“‘]/, "has a stray quote"],
+  [/\*$/, "ends with *, but prefixes are not patterns"],
 ];
 
 const IN_PATHS: readonly Rule[] = [
@@ -61,6 +70,11 @@ export function leftoverInName(text: string): string | null {
 /** Like {@link leftoverInName}, for the path of a directory. */
 export function leftoverInPath(text: string): string | null {
   return firstProblem(IN_PATHS, text);
+}
+
+/** Like {@link leftoverInName}, for a prefix of the keys that a user may access. */
+export function leftoverInPrefix(text: string): string | null {
+  return firstProblem(IN_PREFIXES, text);
 }
 
 /** Like {@link leftoverInName}, for a secret or a password. The result quotes nothing. */

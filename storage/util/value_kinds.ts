@@ -59,7 +59,7 @@ export function name(placeholder = "NAME"): ValueKind<string> {
 }
 
 /** Restricts a kind of text to the values in which `findLeftover` finds nothing. */
-function withoutLeftovers(
+export function withoutLeftovers(
   { expected, placeholder, fromText }: ValueKind<string>,
   findLeftover: (text: string) => string | null,
 ): ValueKind<string> {
@@ -72,7 +72,11 @@ function withoutLeftovers(
   };
 }
 
-export const zone: ValueKind<string> = withoutLeftovers(label("ZONE"), leftoverInName);
+export const zone: ValueKind<string> = withoutLeftovers(
+  { ...label("ZONE"), expected: "a literal name" },
+  (text) =>
+    leftoverInName(text) ?? (label().fromText(text) ? null : `must have 1 to ${LIMITS.nameBytes} bytes`),
+);
 
 export const directory: ValueKind<string> = withoutLeftovers(
   { ...name("DIR"), expected: "a literal path" },

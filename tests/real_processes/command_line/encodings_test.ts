@@ -24,6 +24,16 @@ Deno.test("a configuration or a secret in Windows-1252 is rejected with the file
   assertEquals(Array.from(Deno.readDirSync(scratch.path), ({ name }) => name), ["file"]);
 });
 
+Deno.test("a certificate in DER is told to become PEM, and not UTF-8", async () => {
+  using scratch = new Scratch();
+  const file = `${scratch.path}/node.der`;
+  Deno.writeFileSync(file, Uint8Array.fromHex("308201a23082"), { mode: 0o600 });
+  const flags = ["--http-port", "1", "--http-certificate", file, "--http-key", file];
+  const { code, err } = await denamo([...SERVER, ...flags, "--storage-path", `${scratch.path}/data`]);
+  assertMatch(err, /node\.der: is a binary file; http\.certificate must be in PEM format/);
+  assertEquals([code, err.includes("UTF-8")], [2, false]);
+});
+
 Deno.test("a variable that is not UTF-8 is rejected, and does not count as unset", NEEDS_UNIX, async () => {
   using scratch = new Scratch();
   const script = String.raw`DENAMO_STORAGE_PATH=$(printf 'Donn\351es') exec "$@"`;

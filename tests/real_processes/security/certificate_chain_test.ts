@@ -67,7 +67,7 @@ Deno.test("the whole chain is served if its files were joined without newlines, 
   }
 });
 
-Deno.test("an encrypted key, a reversed chain and a truncated chain are rejected with their cause", async () => {
+Deno.test("an encrypted key, swapped files, and a reversed or truncated chain are rejected with their cause", async () => {
   const encrypted = leaf.key.replaceAll("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
   const traditional = String(createPrivateKey(leaf.key).export({ type: "sec1", format: "pem" }))
     .replace("\n", `\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,${"0".repeat(32)}\n\n`);
@@ -76,6 +76,7 @@ Deno.test("an encrypted key, a reversed chain and a truncated chain are rejected
     [{ ...whole, key: traditional }, "http.key is encrypted"],
     [{ ...whole, certificate: middle.certificate + leaf.certificate }, "chain in the wrong order"],
     [{ ...whole, certificate: whole.certificate.slice(0, -100) }, "is cut off"],
+    [{ certificate: whole.key, key: whole.certificate }, "http.certificate holds a private key"],
   ];
   using scratch = new Scratch();
   const ports = freePorts(2);
