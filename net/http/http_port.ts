@@ -53,6 +53,7 @@ import type { HttpOptions } from "../../actors/node/options.ts";
 import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { failed, type HttpAnswer, HttpError, type HttpRequest, refuseIfStale } from "./http_message.ts";
 import { asksForStream, failedStream } from "./event_routes.ts";
+import { failedPage, isPageLoad } from "./page_files.ts";
 import { readPublicUrl, withoutRoot } from "./proxy.ts";
 import { ALIVE, ALIVE_PATH } from "./monitoring_routes.ts";
 import { isLarge, NO_MEMORY } from "../../actors/calls/large_calls.ts";
@@ -344,6 +345,7 @@ export class HttpPort {
 function refuseWith(failure: Failure): Answerer {
   return (request) => {
     if (request.target.split("?")[0] === ALIVE_PATH) return ALIVE;
+    if (isPageLoad(request)) return failedPage(new HttpError(failure));
     return asksForStream(request) ? failedStream(failure) : failed(failure);
   };
 }

@@ -55,7 +55,9 @@ export function isPageLoad({ method, target, headers: { accept = "" } }: HttpReq
 export function failedPage(
   { failure: { code, message }, answer: { status, headers } }: HttpError,
 ): HttpAnswer {
-  const advice = code === "login-needed" ? "\nReload this page to log in.\n" : "";
+  let advice = "";
+  if (code === "login-needed") advice = "\nReload this page to log in.\n";
+  else if (status === 503) advice = "\nReload this page in a moment.\n";
   const page = plain(`The dashboard cannot be opened: ${message}.\n${advice}`, status);
   return { ...page, headers: { ...headers, ...page.headers } };
 }

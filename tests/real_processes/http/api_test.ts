@@ -544,6 +544,8 @@ Deno.test("HTTP: when a node stops, it answers the requests that it is reading, 
   assertMatch(`${refused.status} ${refused.text}`, /^503 .*"code":"stopping".*"definite":true/s);
   const watch = await http.ask("/v1/watch/b");
   assertMatch(`${watch.status} ${watch.text}`, /^200 event: failure\ndata: .*"code":"stopping".*\n\n$/);
+  const page = await http.ask("/", { headers: { accept: "text/html" } });
+  assertMatch(`${page.status} ${page.text}`, /^503 The dashboard cannot be opened: this node is stopping\./);
   await send("four");
   const answer = await new Response(connection.readable).text();
   assertMatch(answer, /^HTTP\/1\.1 20\d .*connection: close/s);
@@ -551,7 +553,7 @@ Deno.test("HTTP: when a node stops, it answers the requests that it is reading, 
   await body!.pipeTo(new WritableStream()).catch(() => {}); // the stream has ended, too
 });
 
-Deno.test("HTTP: a starting node answers the event-stream routes with a failure event, and other routes with 503", async () => {
+Deno.test("HTTP: a starting node answers event streams with a failure event, a browser with a sentence, and the rest with 503", async () => {
   await using running = await HttpNode.start();
   const operations = (await running.operations()).filter(({ path }) => path !== "/healthz");
   const [port] = freePorts(1) as [number];
@@ -574,6 +576,15 @@ Deno.test("HTTP: a starting node answers the event-stream routes with a failure 
     assertEquals(await ask("HEAD", "/v1/events"), [200, "text/event-stream", ""]);
     assertEquals(await ask("POST", "/v1/events"), refusal);
     assertEquals(await ask("GET", "/v1/keys/a", "text/event-stream"), refusal);
+    assertEquals(await ask("GET", "/"), refusal);
+    assertEquals(await ask("GET", "/v1/keys/a", "text/html"), refusal);
+    for (const dashboard of ["/", "/denamo/"]) {
+      assertEquals(await ask("GET", dashboard, "text/html,*/*"), [
+        503,
+        "text/plain; charset=utf-8",
+        "The dashboard cannot be opened: this node is starting or stopping.\n\nReload this page in a moment.\n",
+      ]);
+    }
   } finally {
     starting.close();
   }
