@@ -23,7 +23,8 @@ export function extendHistory(history, overview, past) {
   const isMissed = ({ atMs }) => atMs > lastMs && atMs > nowMs - PAST_MS && atMs <= nowMs;
   const news = known.news.filter(({ atMs }) => atMs <= nowMs && atMs > nowMs - PAST_MS);
   const recordedSinceMs = past?.samples[0]?.atMs ?? nowMs;
-  if (past !== null && samples.length > 0 && recordedSinceMs > lastMs) {
+  const isInterrupted = past !== null && samples.length > 0 && recordedSinceMs > lastMs;
+  if (isInterrupted) {
     const text = `the page is connected again, but its node has no record of the time since ${clock(lastMs)}`;
     news.push({ atMs: recordedSinceMs, kind: "member", isGood: null, text });
   }
@@ -33,10 +34,20 @@ export function extendHistory(history, overview, past) {
   }
   for (const sample of [...past?.samples.filter(isMissed).filter(isEarlier) ?? [], overview.sample]) {
     const beforeMs = samples.at(-1)?.atMs ?? sample.atMs;
-    if (sample.atMs - beforeMs > GAP_MS) {
+    const followsInterruption = isInterrupted && beforeMs === lastMs;
+    if (followsInterruption || sample.atMs - beforeMs > GAP_MS) {
       samples.push({ ...NO_RATES, atMs: (beforeMs + sample.atMs) / 2, p99Ms: null, hints: null });
     }
-    samples.push(sample.partial?.counted === 0 ? { ...sample, ...NO_RATES } : sample);
+    samples.push(sample.partial?.counted === 0 ? withoutRates(sample) : sample);
   }
   return { clusterId, samples, news };
+}
+
+/** Marks the rates of a sample as unknown. A node sends zeros for them until its members have reported twice. */
+function withoutRates(sample) {
+  const members = { ...sample.members };
+  for (const [ordinal, [, p99Ms, hints]] of Object.entries(members)) {
+    members[ordinal] = [null, p99Ms, hints, null];
+  }
+  return { ...sample, ...NO_RATES, members: sample.members && members };
 }

@@ -185,3 +185,20 @@ Deno.test("dashboard: the history takes each event once, has a gap where nothing
   assertEquals([reads(restarted), restarted.news.length], [[3, 6, 9, 12, null, null, 63], 2]);
   assertEquals(extendHistory(restarted, overview(at(66), [], "b"), null).samples, [at(66)]);
 });
+
+Deno.test("dashboard: the charts invent no figures for a short restart of the node", () => {
+  const measured = { atMs: 3_000, reads: 5, hints: 2, members: { 0: [5, 4, 2, 1] } };
+  const before = extendHistory(NO_HISTORY, { clusterId: "a", sample: measured, news: [] }, null);
+  // A rate needs two reports, so the first sample of a node has zeros in place of rates.
+  const partial = { counted: 0, members: 1 };
+  const sample = { atMs: 9_000, reads: 0, hints: 7, members: { 0: [0, 4, 7, 0] }, partial };
+  const after = extendHistory(before, { clusterId: "a", sample, news: [] }, { samples: [], news: [] });
+  assertEquals(
+    after.samples.map(({ reads, hints, members }: typeof sample) => [reads, hints, members?.[0]]),
+    [
+      [5, 2, [5, 4, 2, 1]],
+      [null, null, undefined],
+      [null, 7, [null, 4, 7, null]],
+    ],
+  );
+});
