@@ -67,6 +67,8 @@ export function hintsInWords({ hints }, { members, quorum }) {
 /** The charts show at least this much time. */
 const MIN_MS = 60_000;
 const MAX_POINTS = 180;
+/** The room to the right of a chart. A time label is centred on its tick, which may be at the end of the axis. */
+const HALF_LABEL_PX = 26;
 /** The index of the latency in a member's array of figures. */
 const LATENCY = 1;
 
@@ -308,7 +310,7 @@ function optionsOf({ unit }, element, props) {
   return {
     width: widthOf(element),
     height: element.clientHeight,
-    padding: [8, 14, 0, 0],
+    padding: [8, HALF_LABEL_PX, 0, 0],
     legend: { show: false },
     cursor: {
       y: false,

@@ -153,6 +153,23 @@ test("dashboard: the charts have a line for each member on request, and their ax
   assertEquals(errors, []);
 });
 
+test("dashboard: a chart has room for a time label at the very end of its axis", async () => {
+  await using server = new FakeDashboardServer(SCENES.healthy);
+  await using shown = await open(server.url);
+  const { page } = shown;
+  const rightOf = async (selector: string) => {
+    const { x, width } = (await page.locator(selector).first().boundingBox())!;
+    return x + width;
+  };
+  const room = await rightOf(".plot canvas") - await rightOf(".plot .u-over");
+  const labelWidth = await page.evaluate<number>(`{
+    const context = document.createElement("canvas").getContext("2d");
+    context.font = "11px " + getComputedStyle(document.querySelector(".plot")).fontFamily;
+    context.measureText("00:00:00").width;
+  }`);
+  assert(room >= labelWidth / 2, `${room} px for half of ${labelWidth} px`);
+});
+
 test("dashboard: concurrent values of a key stand side by side, and a button keeps one of them", async () => {
   await using server = new FakeDashboardServer(SCENES.healthy);
   await using shown = await open(server.url, { viewport: WIDE_LAPTOP });
