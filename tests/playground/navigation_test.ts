@@ -27,7 +27,7 @@ browserTest("a solved challenge is marked in the list, also after a reload and i
   await visitor.reload();
   await visitor.click("Challenges");
   assertEquals(await visitor.texts(".gallery .reached strong"), ["Make siblings, and merge them"]);
-  assertMatch(String(await visitor.texts(".gallery .reached small")), /^Solved/);
+  assertMatch(String(await visitor.texts(".gallery .reached small")), /^Solved · Dynamo/);
 });
 
 browserTest("“Solved” appears in view, however far the page or its side column is scrolled", async () => {

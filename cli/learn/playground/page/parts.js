@@ -84,9 +84,7 @@ export function Gallery({ title, lead, cards, onChoose }) {
           <span class="number">${isSolved ? "✓" : index + 1}</span>
           <strong>${title}</strong>
           ${text && html`<span>${text}</span>`}
-          <small>${isSolved && html`
-            <b class="good">Solved</b> ·
-          `}${note}</small>
+          <small>${isSolved && html`<b class="good">Solved</b>${" · "}`}${note}</small>
         </button>
       </li>
     `;
