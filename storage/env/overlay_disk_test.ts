@@ -21,7 +21,7 @@ const operation = fc.oneof(
     kind: fc.constant("write" as const),
     path,
     at: offset,
-    size: fc.nat(20_000),
+    size: fc.oneof(fc.nat(20_000), fc.constant(0)),
     fill: fc.nat(255),
   }),
   fc.record({ kind: fc.constant("truncate" as const), path, at: offset }),

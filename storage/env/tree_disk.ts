@@ -199,8 +199,9 @@ export class GrowingBytes {
     return this.#bytes.subarray(0, this.size);
   }
 
-  /** Write a copy of `bytes` at `position`. */
+  /** Write a copy of `bytes` at `position`. As in POSIX, an empty write does not extend the contents. */
   write(position: number, bytes: Uint8Array): void {
+    if (bytes.length === 0) return;
     this.resize(Math.max(this.size, position + bytes.length));
     this.#bytes.set(bytes, position);
   }
