@@ -29,7 +29,7 @@ export async function buildJedis(
   const source = fileURLToPath(new URL("jedis", import.meta.url));
   await outputOf(source, "mvn", "-B", "-q", "dependency:build-classpath", `-Dmdep.outputFile=${path}/jars`);
   const classPath = path + delimiter + Deno.readTextFileSync(`${path}/jars`);
-  await outputOf(source, "javac", "-cp", classPath, "-d", path, "Main.java");
+  await outputOf(source, "javac", "--release", "25", "-cp", classPath, "-d", path, "Main.java");
   // The optimizing compiler would only take CPU time from the nodes.
   const flags = ["-XX:TieredStopAtLevel=1", "-cp", classPath];
   return (mode, addresses) =>
