@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { decodeMsgpack, encodeMsgpack } from "../../storage/util/msgpack.ts";
@@ -285,7 +285,7 @@ Deno.test("users: each role has all rights of the weaker roles, and a user can b
   assertEquals(mayDo(user("read", "cart:77"), "read", key), false);
 });
 
-Deno.test("users: merging two tables gives the same result in either order", () => {
+Deno.test("users: merging two tables gives the same result in either order", async () => {
   const users = fc.array(fc.record({
     name: fc.constantFrom("ann", "bob"),
     role: fc.constantFrom(null, ...ROLES),
@@ -308,7 +308,7 @@ Deno.test("users: merging two tables gives the same result in either order", () 
       new Map(),
     );
   });
-  fc.assert(fc.property(users, users, (a, b) => {
+  await fc.assert(fc.property(users, users, (a, b) => {
     const merged = mergeUsers(a, b);
     assertEquals(encodeUsers(merged), encodeUsers(mergeUsers(b, a)));
     assertEquals(mergeUsers(merged, b), merged);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import { createVersion } from "../dynamo/object/object.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -23,8 +23,8 @@ Deno.test("explain: it names the kind of a replica's answer, and lists the versi
   assertEquals(explainAnswer(null), { answer: "silent", ...nothing });
 });
 
-Deno.test("explain: invalid bytes from another node are reported as unreadable, and cause no crash", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), fc.boolean(), (object, ok) => {
+Deno.test("explain: invalid bytes from another node are reported as unreadable, and cause no crash", async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), fc.boolean(), (object, ok) => {
     const answer: ReadAnswer = ok ? { ok, object } : { ok, code: "incomplete", object };
     assertEquals(explainAnswer(answer), { answer: "unreadable", version: [], siblings: [] });
   }));

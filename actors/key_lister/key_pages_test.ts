@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeObject } from "../dynamo/object/codec.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { merge } from "../dynamo/object/merge.ts";
@@ -40,9 +40,9 @@ function pageOf(held: Record<string, number>, count: number): OwnerPage {
   return { ...WHOLE, keys, next: keys.length < all.length ? keys.at(-1)!.key : null };
 }
 
-Deno.test("listing: the merged page has the keys from all replicas' pages, and all versions of each key", () => {
+Deno.test("listing: the merged page has the keys from all replicas' pages, and all versions of each key", async () => {
   const copies = fc.array(fc.tuple(copy, fc.integer({ min: 1, max: 40 })), { minLength: 1, maxLength: 4 });
-  fc.assert(fc.property(copies, (copies) => {
+  await fc.assert(fc.property(copies, (copies) => {
     const { keys, next } = mergePages(copies.map(([held, count]) => pageOf(held, count)));
     const end = next === null ? Infinity : next[0]!;
     const expected = new Set(copies.flatMap(([held]) => Object.keys(held).map(Number)));
@@ -129,11 +129,11 @@ Deno.test("strict listing: only agreeing owners decide about a key, and a winner
   assertEquals(listed([withTime(100), withTime(100)], null), ["unknown"]);
 });
 
-Deno.test("listing: each key is listed once and in order, also if prefixes overlap", () => {
+Deno.test("listing: each key is listed once and in order, also if prefixes overlap", async () => {
   const byte = fc.constantFrom(0, 1, 2, 254, 255);
   const clientKey = fc.array(byte, { minLength: 1, maxLength: 2 }).map((bytes) => Uint8Array.from(bytes));
   const entry = fc.record({ key: clientKey, isDeleted: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.uniqueArray(entry, { maxLength: 30, selector: ({ key }) => `${key}` }),
       fc.integer({ min: 1, max: 4 }),
@@ -171,12 +171,12 @@ Deno.test("listing: each key is listed once and in order, also if prefixes overl
   );
 });
 
-Deno.test("listing: page by page, all keys of all partitions are returned in order, and no page is too long", () => {
+Deno.test("listing: page by page, all keys of all partitions are returned in order, and no page is too long", async () => {
   const partitions = fc.array(fc.uniqueArray(fc.integer({ min: 1, max: 250 }), { maxLength: 12 }), {
     minLength: 1,
   });
   const sizes = fc.record({ limit: fc.integer({ min: 1, max: 9 }), page: fc.integer({ min: 1, max: 9 }) });
-  fc.assert(fc.property(partitions, sizes, (partitions, { limit, page }) => {
+  await fc.assert(fc.property(partitions, sizes, (partitions, { limit, page }) => {
     const sorted = partitions.map((keys) => [...keys].sort((a, b) => a - b));
     const partOf = (partition: number, after: Uint8Array | null): KeyBatch<{ key: Uint8Array }> => {
       const rest = sorted[partition]!.filter((n) => n > (after?.[0] ?? 0)).map((n) => ({ key: keyOf(n) }));

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, concatBytes, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -17,8 +17,8 @@ function isInside({ after, upTo, reverse }: KeyRange, stored: Uint8Array): boole
     (upTo === null || sign * compareBytes(stored, upTo) <= 0);
 }
 
-Deno.test("rangeOf: the range contains exactly the keys that begin with the prefix", () => {
-  fc.assert(
+Deno.test("rangeOf: the range contains exactly the keys that begin with the prefix", async () => {
+  await fc.assert(
     fc.property(bytesOf(0, 3), bytesOf(1, 5), fc.boolean(), (prefix, random, isLong) => {
       const long = new Uint8Array(LIMITS.storedKeyBytes).fill(random.at(-1)!);
       long.set(random);
@@ -29,8 +29,8 @@ Deno.test("rangeOf: the range contains exactly the keys that begin with the pref
   );
 });
 
-Deno.test("rangesAfter: the ranges cover exactly the keys with a prefix that come after a cursor", () => {
-  fc.assert(
+Deno.test("rangesAfter: the ranges cover exactly the keys with a prefix that come after a cursor", async () => {
+  await fc.assert(
     fc.property(bytesOf(0, 2), fc.option(bytesOf(1, 3)), bytesOf(1, 3), (prefix, after, key) => {
       const countOf = (stored: Uint8Array) =>
         rangesAfter(prefix, after && storedKeyOf(after)).filter((range) => isInside(range, stored)).length;
@@ -44,10 +44,10 @@ Deno.test("rangesAfter: the ranges cover exactly the keys with a prefix that com
   );
 });
 
-Deno.test("rangesAfter: the ranges of the databases 1 to 15 cover exactly their keys with a prefix after a cursor", () => {
+Deno.test("rangesAfter: the ranges of the databases 1 to 15 cover exactly their keys with a prefix after a cursor", async () => {
   const stored = fc.record({ key: bytesOf(1, 3), database: fc.constantFrom(0, 1, 2, 15) });
   const listed = fc.constantFrom(OTHER_DATABASES, 1, 2, 15);
-  fc.assert(
+  await fc.assert(
     fc.property(
       bytesOf(0, 2),
       listed,
@@ -68,7 +68,7 @@ Deno.test("rangesAfter: the ranges of the databases 1 to 15 cover exactly their 
   );
 });
 
-Deno.test("listRanges: the ranges cover exactly the keys of the prefix, the bounds and the database behind any cursor", () => {
+Deno.test("listRanges: the ranges cover exactly the keys of the prefix, the bounds and the database behind any cursor", async () => {
   const requests = fc.tuple(bytesOf(0, 2), fc.constantFrom("", "", "{t}")).chain(([head, tag]) => {
     const keyOf = (maxLength: number) =>
       bytesOf(0, maxLength).map((rest) => concatBytes(head, encodeUtf8(tag), rest));
@@ -84,7 +84,7 @@ Deno.test("listRanges: the ranges cover exactly the keys of the prefix, the boun
       database,
     });
   });
-  fc.assert(
+  await fc.assert(
     fc.property(requests, ({ key, ...request }) => {
       const { prefix, from, to, cursor, reverse, database } = request;
       const ranges = listRanges(request);

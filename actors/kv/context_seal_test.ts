@@ -1,5 +1,5 @@
 import { createHmac } from "node:crypto";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { ContextSeal } from "./context_seal.ts";
@@ -37,14 +37,16 @@ Deno.test("a sealed context is refused for another key, also if bytes move betwe
   assertEquals(seal.open(Uint8Array.of(...KEY, sealed[0]!), sealed.subarray(1)), null);
 });
 
-Deno.test("a seal is the HMAC that node:crypto computes, whatever was sealed before it", () => {
+Deno.test("a seal is the HMAC that node:crypto computes, whatever was sealed before it", async () => {
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 300, size: "max" });
-  fc.assert(fc.property(fc.oneof(fc.constantFrom(OLD, NEW), bytes), bytes, bytes, (secret, key, context) => {
-    const length = Uint8Array.of(key.length >> 8, key.length);
-    const digest = createHmac("sha256", secret).update(length).update(key).update(context).digest();
-    assertEquals(
-      new ContextSeal(() => [secret]).close(key, context),
-      concatBytes(context, digest.subarray(0, 8)),
-    );
-  }));
+  await fc.assert(
+    fc.property(fc.oneof(fc.constantFrom(OLD, NEW), bytes), bytes, bytes, (secret, key, context) => {
+      const length = Uint8Array.of(key.length >> 8, key.length);
+      const digest = createHmac("sha256", secret).update(length).update(key).update(context).digest();
+      assertEquals(
+        new ContextSeal(() => [secret]).close(key, context),
+        concatBytes(context, digest.subarray(0, 8)),
+      );
+    }),
+  );
 });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { mayDo, type User } from "../admin_rules/users.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
@@ -15,11 +15,11 @@ function searched(user: User, prefix: string): string[] | string {
   return "ok" in own ? own.code : (own.within ?? [own.prefix]).map(decodeUtf8);
 }
 
-Deno.test("listing: the lister searches all keys that a user may read, and no other key", () => {
+Deno.test("listing: the lister searches all keys that a user may read, and no other key", async () => {
   const word = fc.string({ unit: fc.constantFrom("a", "b", "c"), minLength: 1, maxLength: 4 });
   const words = fc.uniqueArray(word, { maxLength: 12 });
   const prefixes = fc.array(fc.string({ unit: fc.constantFrom("a", "b"), maxLength: 2 }), { maxLength: 3 });
-  fc.assert(fc.property(words, prefixes, prefixes, (keys, own, [prefix = ""]) => {
+  await fc.assert(fc.property(words, prefixes, prefixes, (keys, own, [prefix = ""]) => {
     const user = userWith(...own);
     const within = searched(user, prefix);
     assertEquals(

@@ -1,11 +1,11 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert } from "../../storage/util/testing/assert.ts";
 import { SpaceSaving } from "./space_saving.ts";
 
-Deno.test("Space-Saving keeps its size, never counts too much, and misses at most 1 / capacity of the weight", () => {
+Deno.test("Space-Saving keeps its size, never counts too much, and misses at most 1 / capacity of the weight", async () => {
   const name = fc.oneof(fc.nat(1), fc.nat(100)).map(String);
   const stream = fc.array(fc.tuple(name, fc.nat(50)), { maxLength: 300, size: "max" });
-  fc.assert(fc.property(fc.integer({ min: 1, max: 16 }), stream, (capacity, calls) => {
+  await fc.assert(fc.property(fc.integer({ min: 1, max: 16 }), stream, (capacity, calls) => {
     const [sketch, exact] = [new SpaceSaving(capacity), new Map<string, number>()];
     let total = 0;
     for (const [name, bytes] of calls) {

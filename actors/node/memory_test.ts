@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { Node } from "../../net/server/node.ts";
 import { openEngine } from "../../storage/open.ts";
@@ -37,8 +37,8 @@ Deno.test("memory: the default is half of the machine, shared by its nodes, from
   assertEquals(defaultMemoryBytes(null) / MIB, 1024);
 });
 
-Deno.test("memory: the parts add up to the setting, and both stores can flush while they take writes", () => {
-  fc.assert(
+Deno.test("memory: the parts add up to the setting, and both stores can flush while they take writes", async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 320 * MIB, max: 2 ** 33 }), fc.string(), (memoryBytes, node) => {
       const stores = [dataMemory(memoryBytes, node), hintsMemory(memoryBytes)];
       const shares = divideMemory(memoryBytes);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import type { KeyPage } from "../dynamo/merkle/difference.ts";
@@ -47,7 +47,7 @@ async function sidesOf(
 
 Deno.test("anti-entropy: after an exchange, both replicas have the merged data of both", async () => {
   await fc.assert(
-    fc.asyncProperty(holdings, async (held) => {
+    fc.property(holdings, async (held) => {
       const [mine, theirs] = await sidesOf(held);
       const both = await TestSide.open();
       for (const side of [mine, theirs]) {
@@ -456,7 +456,7 @@ Deno.test("anti-entropy: an exchange ends with an outcome, whatever the other ow
     gcRound: fc.nat(),
   });
   await fc.assert(
-    fc.asyncProperty(replies, fc.boolean(), async (reply, fetchesAll) => {
+    fc.property(replies, fc.boolean(), async (reply, fetchesAll) => {
       let asksLeft = 1_000;
       const theirs: Side = {
         ask: (kind) =>

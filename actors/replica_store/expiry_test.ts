@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { EngineError } from "../../storage/engine/engine.ts";
 import { dataPartition } from "../../storage/engine/local.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
@@ -144,10 +144,10 @@ Deno.test("expiry: many keys with the same time are reported once each, and so i
   assertEquals(stage.dueAt(1_000), [0]);
 });
 
-Deno.test("expiry: after any writes, exactly the expired keys are due", () => {
+Deno.test("expiry: after any writes, exactly the expired keys are due", async () => {
   const write = fc.tuple(fc.nat(20), fc.oneof(fc.nat(8), fc.constant(Infinity)));
   const rounds = fc.array(fc.array(write), { maxLength: 15 });
-  fc.assert(fc.property(rounds, (rounds) => {
+  await fc.assert(fc.property(rounds, (rounds) => {
     const [stage, model] = [new Stage(), new Map<number, number>()];
     for (const [nowMs, writes] of rounds.entries()) {
       for (const [key, ttlMs] of writes) stage.put(key, nowMs + ttlMs), model.set(key, nowMs + ttlMs);

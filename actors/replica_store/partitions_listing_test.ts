@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { LONG_RUN } from "../../storage/keys/dead_ranges.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { encodeObject } from "../dynamo/object/codec.ts";
@@ -51,23 +51,27 @@ const entriesOf = ({ parts }: PartitionsPage) =>
   parts.flatMap(({ keys }) => keys).sort((a, b) => numberOf(a.key) - numberOf(b.key));
 const numbersOf = (page: PartitionsPage) => entriesOf(page).map(({ key }) => numberOf(key));
 
-Deno.test("merged pages have each live key once, in order and within their limit, wherever the keys are", () => {
+Deno.test("merged pages have each live key once, in order and within their limit, wherever the keys are", async () => {
   const record = fc.record({ n: fc.nat(300), partition: fc.nat(4), isDeleted: fc.boolean() });
   const records = fc.uniqueArray(record, { selector: ({ n }) => n, size: "medium" });
-  fc.assert(fc.property(records, fc.integer({ min: 1, max: 9 }), fc.boolean(), (records, limit, reverse) => {
-    const stage = new Stage(5);
-    for (const { n, partition, isDeleted } of records) stage.put(n, isDeleted ? TOMBSTONE : VALUE, partition);
-    const found: number[] = [];
-    let after: Uint8Array | null = null;
-    do {
-      const page: PartitionsPage = stage.page({ limit, reverse, after });
-      assert(numbersOf(page).length <= limit);
-      found.push(...reverse ? numbersOf(page).reverse() : numbersOf(page));
-      after = page.next ?? null;
-    } while (after !== null);
-    const live = records.filter(({ isDeleted }) => !isDeleted).map(({ n }) => n).sort((a, b) => a - b);
-    assertEquals(found, reverse ? live.reverse() : live);
-  }));
+  await fc.assert(
+    fc.property(records, fc.integer({ min: 1, max: 9 }), fc.boolean(), (records, limit, reverse) => {
+      const stage = new Stage(5);
+      for (const { n, partition, isDeleted } of records) {
+        stage.put(n, isDeleted ? TOMBSTONE : VALUE, partition);
+      }
+      const found: number[] = [];
+      let after: Uint8Array | null = null;
+      do {
+        const page: PartitionsPage = stage.page({ limit, reverse, after });
+        assert(numbersOf(page).length <= limit);
+        found.push(...reverse ? numbersOf(page).reverse() : numbersOf(page));
+        after = page.next ?? null;
+      } while (after !== null);
+      const live = records.filter(({ isDeleted }) => !isDeleted).map(({ n }) => n).sort((a, b) => a - b);
+      assertEquals(found, reverse ? live.reverse() : live);
+    }),
+  );
 });
 
 Deno.test("a merged page reads only the large values that it sends, and ends at the first that does not fit", () => {

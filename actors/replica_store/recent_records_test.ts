@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { salvageOwner } from "../../storage/testing/salvage_owner.ts";
 import { type Engine, EngineError } from "../../storage/engine/engine.ts";
 import { hashKey } from "../../storage/keys/key_table.ts";
@@ -151,7 +151,7 @@ function checkHistories(
   plant: (records: Records) => Partial<Records> = () => ({}),
 ): Promise<void> {
   const environment = new Simulation({ seed: 1 }).environment("n");
-  const property = fc.asyncProperty(STEPS, async (steps) => {
+  const property = fc.property(STEPS, async (steps) => {
     const engine = await openMemoryEngine({ ...environment, directory: "d", persist: false, sync: "always" });
     let step = steps[0]!;
     const lose = () => engine.write([{ ...step, record: null }]);

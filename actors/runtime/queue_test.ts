@@ -1,16 +1,16 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Queue } from "./queue.ts";
-import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 
 /** Run the same random operations on a queue and on an array, and compare the results. */
-function behavesLikeAnArray(make: (capacity: number) => Queue<number>): void {
+async function behavesLikeAnArray(make: (capacity: number) => Queue<number>): Promise<void> {
   const step = fc.oneof(
     { weight: 3, arbitrary: fc.constant("offer" as const) },
     { weight: 1, arbitrary: fc.constant("force" as const) },
     { weight: 2, arbitrary: fc.constant("take" as const) },
   );
   const steps = fc.array(step, { maxLength: 200, size: "max" });
-  fc.assert(fc.property(fc.integer({ min: 1, max: 80 }), steps, (capacity, steps) => {
+  await fc.assert(fc.property(fc.integer({ min: 1, max: 80 }), steps, (capacity, steps) => {
     const queue = make(capacity);
     const model: number[] = [];
     steps.forEach((step, item) => {
@@ -25,11 +25,11 @@ function behavesLikeAnArray(make: (capacity: number) => Queue<number>): void {
   }));
 }
 
-Deno.test("a queue behaves like an array with a limit", () => {
-  behavesLikeAnArray((capacity) => new Queue(capacity));
+Deno.test("a queue behaves like an array with a limit", async () => {
+  await behavesLikeAnArray((capacity) => new Queue(capacity));
 });
 
-Deno.test("planted bug: later items overtake the first one in a queue; the test detects it", () => {
+Deno.test("planted bug: later items overtake the first one in a queue; the test detects it", async () => {
   class Overtaking extends Queue<number> {
     override take(): number | undefined {
       const first = super.take();
@@ -39,11 +39,11 @@ Deno.test("planted bug: later items overtake the first one in a queue; the test 
       return second;
     }
   }
-  assertThrows(() => behavesLikeAnArray((capacity) => new Overtaking(capacity)));
+  await assertRejects(() => behavesLikeAnArray((capacity) => new Overtaking(capacity)));
 });
 
-Deno.test("planted bug: a queue ignores its limit; the test detects it", () => {
-  assertThrows(() => behavesLikeAnArray(() => new Queue(Infinity)));
+Deno.test("planted bug: a queue ignores its limit; the test detects it", async () => {
+  await assertRejects(() => behavesLikeAnArray(() => new Queue(Infinity)));
 });
 
 Deno.test("creating a queue with a capacity below 1 throws an error", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type ChildFailure,
   decide,
@@ -7,7 +7,7 @@ import {
   type RestartPolicy,
   type Strategy,
 } from "./restart_policy.ts";
-import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../../storage/util/testing/assert.ts";
 
 /**
  * A simple version of {@link decide} with the same rules. It is slow, because it looks at all restarts since the
@@ -38,8 +38,8 @@ const policies: fc.Arbitrary<Required<RestartPolicy>> = fc.record({
 });
 const crashes = fc.array(fc.record({ child: fc.nat(4), waitedMs: fc.nat(60), chance: fc.nat(999) }));
 
-function agreesWithModel(decideRestart: typeof decide): void {
-  fc.assert(
+async function agreesWithModel(decideRestart: typeof decide): Promise<void> {
+  await fc.assert(
     fc.property(policies, crashes, (policy, crashes) => {
       const children = 5;
       let nowMs = 0;
@@ -90,6 +90,7 @@ const planted: Record<string, typeof decide> = {
     decide({ ...policy, backoff: { minMs: policy.backoff!.minMs, maxMs: Infinity } }, history, failure),
 };
 for (const [bug, broken] of Object.entries(planted)) {
-  Deno.test(`planted bug in the restart policy: ${bug}; a comparison with a reference implementation detects it`, () =>
-    void assertThrows(() => agreesWithModel(broken)));
+  Deno.test(`planted bug in the restart policy: ${bug}; a comparison with a reference implementation detects it`, async () => {
+    await assertRejects(() => agreesWithModel(broken));
+  });
 }

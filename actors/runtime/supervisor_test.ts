@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decide, type Strategy } from "./restart_policy.ts";
 import { type Child, Supervisor } from "./supervisor.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../storage/util/testing/assert.ts";
@@ -232,7 +232,7 @@ async function keepsItsChildrenUp(decideRestart: typeof decide, numRuns = 60): P
     { maxLength: 8 },
   );
   await fc.assert(
-    fc.asyncProperty(strategies, events, fc.nat(10), async (strategy, events, restarts) => {
+    fc.property(strategies, events, fc.nat(10), async (strategy, events, restarts) => {
       const { puppets, start, clock, escalations, supervisor } = stage(strategy, restarts, decideRestart);
       await start();
       for (const { child, waitMs, failsNext } of events) {

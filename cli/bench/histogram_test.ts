@@ -1,13 +1,13 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { LatencyHistogram } from "./histogram.ts";
 
-Deno.test("histogram: quantiles differ from those of a sorted list by at most one part in 1,000", () => {
+Deno.test("histogram: quantiles differ from those of a sorted list by at most one part in 1,000", async () => {
   const latency = fc.oneof(
     fc.double({ min: 0.001, max: 5, noNaN: true }),
     fc.double({ min: 0.001, max: 1e6, noNaN: true }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(latency, { minLength: 1 }),
       fc.double({ min: 0.01, max: 1, noNaN: true }),

@@ -1,12 +1,12 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert } from "../../storage/util/testing/assert.ts";
 import { zipf } from "./zipf.ts";
 
 const DRAWS = 20_000;
 
-Deno.test("zipf: each number is drawn as often as its probability says", () => {
+Deno.test("zipf: each number is drawn as often as its probability says", async () => {
   const count = fc.oneof(fc.integer({ min: 1, max: 5 }), fc.integer({ min: 1, max: 100_000 }));
-  fc.assert(
+  await fc.assert(
     fc.property(count, (count) => {
       const weights = Array.from({ length: count }, (_, index) => (index + 1) ** -0.99);
       const whole = weights.reduce((sum, weight) => sum + weight, 0);

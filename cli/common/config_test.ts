@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import denoJson from "../../deno.json" with { type: "json" };
 import { type SettingPath, SETTINGS } from "../../actors/node/settings_table.ts";
@@ -75,16 +75,16 @@ Deno.test("config: every problem in a file is reported with the path of its fiel
   }
 });
 
-Deno.test("config: no JSON text makes the reader throw, or changes a prototype", () => {
-  fc.assert(fc.property(fc.json({ maxDepth: 3 }), (source) => {
+Deno.test("config: no JSON text makes the reader throw, or changes a prototype", async () => {
+  await fc.assert(fc.property(fc.json({ maxDepth: 3 }), (source) => {
     const { problems, values } = readFile(source);
     assert(problems.length > 0 || Object.keys(values).every((path) => path in SETTINGS));
   }));
   assertEquals(({} as Record<string, unknown>)["port"], undefined);
 });
 
-Deno.test("config: flags beat variables, which beat the file, which beats defaults", () => {
-  fc.assert(fc.property(fc.subarray(["flag", "variable", "file"]), (sources) => {
+Deno.test("config: flags beat variables, which beat the file, which beats defaults", async () => {
+  await fc.assert(fc.property(fc.subarray(["flag", "variable", "file"]), (sources) => {
     const line = sources.includes("flag") ? ["--quorum-n", "7"] : [];
     const parsed = parseFlags(line, config.configFlags());
     assert(parsed.ok);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { anyText } from "../../storage/util/testing/any_text.ts";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { booleanFlag, optional, parseFlags, required, withDefault } from "./flags.ts";
@@ -33,10 +33,10 @@ Deno.test("flags: a value is accepted in every usual spelling, such as -k a, -ka
   assertEquals(values("-k", "007").key, "007");
 });
 
-Deno.test("flags: any text that is not a flag itself is returned unchanged as a value", () => {
+Deno.test("flags: any text that is not a flag itself is returned unchanged as a value", async () => {
   const spellings = new Set(["-p", "--port", "-k", "--key", "-v", "--value", "--json", "--", "--help", "-h"]);
   const word = anyText.filter((text) => !spellings.has(text));
-  fc.assert(fc.property(word, word, fc.integer({ min: 1, max: 65535 }), (key, value, port) => {
+  await fc.assert(fc.property(word, word, fc.integer({ min: 1, max: 65535 }), (key, value, port) => {
     assertEquals(values("-k", key, "-p", String(port), `--value=${value}`), {
       port,
       key,
@@ -46,12 +46,12 @@ Deno.test("flags: any text that is not a flag itself is returned unchanged as a 
   }));
 });
 
-Deno.test("flags: for any command line, the parser never throws, and never ignores an unknown flag", () => {
+Deno.test("flags: for any command line, the parser never throws, and never ignores an unknown flag", async () => {
   const token = fc.oneof(
     fc.constantFrom("-p", "-k", "--key", "--json", "--", "-x", "--nope", "--no-json", "--key=a", "a", "-"),
     fc.string(),
   );
-  fc.assert(fc.property(fc.array(token), (line) => {
+  await fc.assert(fc.property(fc.array(token), (line) => {
     const parsed = parseFlags(line, FLAGS);
     if (!parsed.ok) return assert(parsed.problem.length > 0);
     const before = line.includes("--") ? line.slice(0, line.indexOf("--")) : line;

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals, assertRejects, assertThrows } from "../../storage/util/testing/assert.ts";
 import { replaced, systemError } from "../../storage/util/testing/replaced.ts";
@@ -14,7 +14,7 @@ function streamOf(bytes: Uint8Array, size: number): ReadableStream<Uint8Array> {
 
 Deno.test("Lines: the lines are the same, however the stream is divided", async () => {
   const text = fc.string({ unit: fc.constantFrom("a", "ü", "𝄞", "\n", "\r"), maxLength: 30 });
-  await fc.assert(fc.asyncProperty(text, fc.integer({ min: 1, max: 9 }), async (text, size) => {
+  await fc.assert(fc.property(text, fc.integer({ min: 1, max: 9 }), async (text, size) => {
     const bytes = encodeUtf8(text);
     const lines = new Lines(streamOf(bytes, size), bytes.length);
     const expected = text.split("\n");

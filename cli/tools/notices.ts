@@ -8,9 +8,9 @@ interface Info {
   >;
 }
 
-/** Maps each npm package in the program, as `name@version`, to its directory. Leaves out the standard library. */
-export async function listPackages(): Promise<Map<string, string>> {
-  const args = ["info", "--json", new URL("../main.ts", import.meta.url).href];
+/** Maps each npm package that `entry` needs, as `name@version`, to its directory. Leaves out the standard library. */
+export async function listPackages(entry = "cli/main.ts"): Promise<Map<string, string>> {
+  const args = ["info", "--json", new URL(`../../${entry}`, import.meta.url).href];
   const { stdout } = await new Deno.Command(Deno.execPath(), { args }).output();
   const { modules, npmPackages } = JSON.parse(new TextDecoder().decode(stdout)) as Info;
   const names = new Set(modules.flatMap(({ npmPackage }) => npmPackage ?? []));
@@ -22,12 +22,12 @@ export async function listPackages(): Promise<Map<string, string>> {
   return new Map(sorted.map((name) => [name.replace(/(@[\d.]+)_.*/, "$1"), npmPackages[name]!.localPath]));
 }
 
-/** Returns the text of `NOTICES.txt`. Throws if a package has no licence file. */
-export async function collectNotices(): Promise<string> {
+/** Returns the text of `NOTICES.txt` for the program, or for `entry`. Throws if a package has no licence file. */
+export async function collectNotices(entry?: string): Promise<string> {
   const read = (path: string) => Deno.readTextFileSync(new URL(path, import.meta.url));
   const others = read("other_notices.txt").replaceAll("{DENO_VERSION}", Deno.version.deno);
   const sections = [`== denamo ==\n\n${read("../../LICENSE")}`, others];
-  for (const [name, directory] of await listPackages()) {
+  for (const [name, directory] of await listPackages(entry)) {
     const files = Array.from(Deno.readDirSync(directory), (entry) => entry.name)
       .filter((file) => /^(licen[cs]e|notice|copyright)/i.test(file)).sort();
     if (files.length === 0) throw new Error(`${name} has no licence file`);

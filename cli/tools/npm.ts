@@ -3,24 +3,25 @@
  *
  * A program must get only one copy of the client, or it would have two classes `DenamoError`. So Node and Jest load
  * CommonJS, for both `import` and `require`. Bundlers load the ES module for both, through the export
- * condition `module`, because a bundle in ES module format cannot `require` Node's built-in modules.
+ * condition `module`, because a bundle in ES module format cannot `require` Node's built-in modules. The dependencies
+ * are bundled, because Jest cannot `require` those that are only ES modules.
  */
 
 import { appendFileSync, copyFileSync, cpSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import denoJson from "../../deno.json" with { type: "json" };
 import * as client from "../../net/api/client_mod.ts";
+import { collectNotices } from "./notices.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const ENTRY = "net/api/client_mod.ts";
-const X509 = "@peculiar/x509";
 /** Jest's fake timers replace only the globals. These imports shadow them in the clock, so that calls time out. */
 const REAL_TIMERS = `import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 `;
 
 /** Build the package in the folder `output`, which is replaced. */
-export function buildPackage(output: string): void {
+export async function buildPackage(output: string): Promise<void> {
   const copy = Deno.makeTempDirSync({ prefix: "denamo-npm-" });
   try {
     for (const path of ["actors", "net", "storage", "deno.lock"]) {
@@ -46,13 +47,13 @@ export function buildPackage(output: string): void {
     const clock = `${copy}/storage/env/real/clock.ts`;
     writeFileSync(clock, REAL_TIMERS + readFileSync(clock, "utf8"));
     const main = `${output}/client.js`;
-    const bundle = ["bundle", `--external=${X509}`];
-    run(copy, Deno.execPath(), ...bundle, "--format=esm", "--output", `${output}/client.mjs`, ENTRY);
-    run(copy, Deno.execPath(), ...bundle, "--format=cjs", "--output", main, ENTRY);
+    run(copy, Deno.execPath(), "bundle", "--format=esm", "--output", `${output}/client.mjs`, ENTRY);
+    run(copy, Deno.execPath(), "bundle", "--format=cjs", "--output", main, ENTRY);
     // Node detects a CommonJS module's named exports by scanning its source, so list them in a line that never runs.
     appendFileSync(main, `0 && (module.exports = { ${Object.keys(client).join(", ")} });\n`);
 
     copyFileSync(`${ROOT}LICENSE`, `${output}/LICENSE`);
+    writeFileSync(`${output}/NOTICES.txt`, await collectNotices(ENTRY));
     copyFileSync(`${ROOT}net/api/NPM.md`, `${output}/README.md`);
     const types = `./types/${ENTRY.replace(/ts$/, "d.ts")}`;
     write(`${output}/package.json`, {
@@ -62,8 +63,7 @@ export function buildPackage(output: string): void {
       main: "./client.js",
       types,
       exports: { types, module: "./client.mjs", default: "./client.js" },
-      engines: { node: ">=20" },
-      dependencies: { [X509]: imports[X509].replace(/.*@/, "^") },
+      engines: { node: ">=26" },
     });
   } finally {
     rmSync(copy, { recursive: true });
@@ -81,6 +81,6 @@ function run(cwd: string, program: string, ...args: string[]): void {
 }
 
 if (import.meta.main) {
-  buildPackage(`${ROOT}dist/npm`);
+  await buildPackage(`${ROOT}dist/npm`);
   Deno.stderr.writeSync(new TextEncoder().encode("dist/npm is ready\n"));
 }

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { encodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
@@ -34,7 +34,7 @@ Deno.test("a key is written, read and deleted, and every answer has the new cont
 Deno.test("a key in a path can have any bytes if they are percent-encoded, and a path with an additional slash is refused", async () => {
   const { send, store } = begin();
   const anyKey = fc.uint8Array({ minLength: 1, maxLength: 20 });
-  await fc.assert(fc.asyncProperty(anyKey, fc.uint8Array({ maxLength: 20 }), async (key, value) => {
+  await fc.assert(fc.property(anyKey, fc.uint8Array({ maxLength: 20 }), async (key, value) => {
     assertEquals((await send("PUT", `/v1/keys/${percentEncode(key)}`, { body: value })).status, 204);
     const found = await store.getAsync(null, storedKeyOf(key));
     assert(found.ok);

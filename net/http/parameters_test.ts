@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
 import { HttpError } from "./http_message.ts";
 import { bytes, flag, percentDecode, readQuery, required, splitTarget, text, whole } from "./parameters.ts";
@@ -43,8 +43,8 @@ Deno.test("the target of an HTTP request is split at the first question mark, an
   assertEquals(splitTarget("/v1/keys/?key=a+%2F"), { path: "/v1/keys/a%20%2F", query: "" });
 });
 
-Deno.test("decoding percent-encoded bytes returns the original bytes, and invalid texts are refused", () => {
-  fc.assert(fc.property(fc.uint8Array(), (bytes) => {
+Deno.test("decoding percent-encoded bytes returns the original bytes, and invalid texts are refused", async () => {
+  await fc.assert(fc.property(fc.uint8Array(), (bytes) => {
     assertEquals(percentDecode(percentEncode(bytes)), bytes);
   }));
   for (const text of ["%", "%4", "%4x", "a%", "%%41", "ä", "\u0100"]) assertEquals(percentDecode(text), null);

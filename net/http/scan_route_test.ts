@@ -1,5 +1,5 @@
 import type { KvKeys } from "../../actors/kv/kv_request.ts";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { NarrowedRequest } from "../../actors/messages/listing_protocol.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -7,12 +7,12 @@ import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts"
 import { formatCursor, readCursor, scanRoute } from "./scan_route.ts";
 import { sender } from "./testing/api.ts";
 
-Deno.test("a listing continues at the position in its cursor, and an invalid cursor is refused", () => {
+Deno.test("a listing continues at the position in its cursor, and an invalid cursor is refused", async () => {
   const anyPlace = fc.record({
     partition: fc.nat(LIMITS.partitions),
     after: fc.option(fc.uint8Array({ minLength: 1, maxLength: LIMITS.keyBytes })),
   });
-  fc.assert(fc.property(anyPlace, (place) => assertEquals(readCursor(formatCursor(place)), place)));
+  await fc.assert(fc.property(anyPlace, (place) => assertEquals(readCursor(formatCursor(place)), place)));
   const long = formatCursor({ partition: 0, after: new Uint8Array(LIMITS.storedKeyBytes + 1) });
   for (const text of ["", "-1", "65537", "1.", "1.!", "1.a", "1.ab", "1.ab.cd", "1e3", long]) {
     assertEquals(readCursor(text), undefined, text);

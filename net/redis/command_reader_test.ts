@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
@@ -29,8 +29,8 @@ const RUNS = Number(Deno.env.get("RESP_FUZZ_RUNS") ?? 2_000);
 
 const command = fc.array(fc.uint8Array({ maxLength: 200 }), { minLength: 1, maxLength: 5 });
 
-Deno.test("FAULTS 9, 11: the reader returns exactly the commands that were sent, wherever the stream is split", () => {
-  fc.assert(
+Deno.test("FAULTS 9, 11: the reader returns exactly the commands that were sent, wherever the stream is split", async () => {
+  await fc.assert(
     fc.property(fc.array(command, { maxLength: 20 }), fc.array(fc.nat(5_000)), (commands, ends) => {
       const bytes = concatBytes(...commands.map(encodeCommand));
       assertEquals(
@@ -87,7 +87,7 @@ Deno.test("FAULTS 3: before the login, only small commands are accepted", () => 
   refused(encodeUtf8("*1\r\n$16385\r\n"));
 });
 
-Deno.test("whatever arrives, the reader returns commands or throws a ProtocolError, and its memory is bounded", () => {
+Deno.test("whatever arrives, the reader returns commands or throws a ProtocolError, and its memory is bounded", async () => {
   const chunk = fc.oneof(
     fc.constantFrom(
       "*",
@@ -107,7 +107,7 @@ Deno.test("whatever arrives, the reader returns commands or throws a ProtocolErr
     ),
     fc.string({ maxLength: 8 }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(chunk, { maxLength: 60 }), (chunks) => {
       const reader = new CommandReader();
       try {
@@ -123,9 +123,9 @@ Deno.test("whatever arrives, the reader returns commands or throws a ProtocolErr
   if (RUNS > 2_000) Deno.stderr.writeSync(encodeUtf8(report));
 });
 
-Deno.test("arguments of any size stay intact, and afterwards the reader waits with a small buffer", () => {
+Deno.test("arguments of any size stay intact, and afterwards the reader waits with a small buffer", async () => {
   const size = fc.oneof(fc.nat(70_000), fc.nat(3_000), fc.constantFrom(4_094, 16_382, 16_384, 16_385));
-  fc.assert(fc.property(fc.array(size), fc.integer({ min: 500, max: 70_000 }), (sizes, chunkBytes) => {
+  await fc.assert(fc.property(fc.array(size), fc.integer({ min: 500, max: 70_000 }), (sizes, chunkBytes) => {
     const sent = sizes.map((size, i) => [new Uint8Array(size).fill(i), new Uint8Array(size).fill(100 + i)]);
     const [reader, received] = [new CommandReader(), [] as Uint8Array[][]];
     for (let rest = concatBytes(...sent.map(encodeCommand)); rest.length > 0;) {

@@ -13,10 +13,10 @@
 
 import { Buffer } from "node:buffer";
 import { createECDH, hkdfSync, scrypt } from "node:crypto";
-import * as x509 from "@peculiar/x509";
 import { secretLeftover } from "../../actors/admin_rules/secrets.ts";
 import { concatBytes, encodeUtf8, fromHex, toHex } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
+import * as x509 from "./x509.ts";
 
 /** The secrets that a process needs to connect to a cluster on several machines. */
 export interface Secrets {

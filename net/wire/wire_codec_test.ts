@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
@@ -63,8 +63,8 @@ Deno.test("put: the lease arrives as a time on the node's clock, and has ended i
 });
 
 for (const [message, bodies] of SAMPLES) {
-  Deno.test(`${message.name}: a message round-trips, and a damaged message is refused or read to its last byte`, () => {
-    fc.assert(
+  Deno.test(`${message.name}: a message round-trips, and a damaged message is refused or read to its last byte`, async () => {
+    await fc.assert(
       fc.property(bodies, (body) => {
         const bytes = bytesOf(message, body as never);
         assertEquals(readMessage(message, frameOf(bytes)), body as never);
@@ -79,8 +79,8 @@ for (const [message, bodies] of SAMPLES) {
     );
   });
 
-  Deno.test(`${message.name}: random bytes are either refused or decoded to the last byte`, () => {
-    fc.assert(
+  Deno.test(`${message.name}: random bytes are either refused or decoded to the last byte`, async () => {
+    await fc.assert(
       fc.property(blob(120), (bytes) => wholeOrRefused(message, raw(message.number, bytes))),
       { numRuns: 300 },
     );

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import type { Change } from "../engine/engine.ts";
 import { BY_REFERENCE_BYTES } from "../journal/batch.ts";
@@ -31,7 +31,7 @@ function joined(parts: readonly Uint8Array[]): Uint8Array {
   return Uint8Array.from(parts.flatMap((part) => [...part]));
 }
 
-Deno.test("bitcask codec: decoding returns the encoded changes with their sequence numbers and offsets", () => {
+Deno.test("bitcask codec: decoding returns the encoded changes with their sequence numbers and offsets", async () => {
   const sequences = fc.oneof(fc.nat(10), fc.integer({ min: 2 ** 32 - 5, max: 2 ** 53 - 200 }));
   const property = fc.property(fc.array(change, { maxLength: 12 }), sequences, (changes, first) => {
     const decoded = decodeChanges(joined(encodeChanges(changes, first)));
@@ -45,7 +45,7 @@ Deno.test("bitcask codec: decoding returns the encoded changes with their sequen
     });
     assertEquals(decoded, expected);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 Deno.test("bitcask codec: encoding a batch does not overwrite the large buffers returned for an earlier batch", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes } from "../util/bytes.ts";
 import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { crc32 } from "node:zlib";
@@ -36,7 +36,7 @@ const entries = fc.tuple(
   return changes.map(({ gap, ...entry }): Placed => ({ ...entry, sequence: sequence += gap }));
 });
 
-Deno.test("hint file: decoding returns the encoded entries and the store id", () => {
+Deno.test("hint file: decoding returns the encoded entries and the store id", async () => {
   const ids = fc.option(fc.uint8Array({ minLength: 16, maxLength: 16 }).map((id) => id.with(3, 1)));
   const property = fc.property(entries, ids, (entries, id) => {
     const hint = decodeHint(encode(entries, id), "hint");
@@ -45,7 +45,7 @@ Deno.test("hint file: decoding returns the encoded entries and the store id", ()
     assertEquals(hint.storeId, id);
     assertEquals([...hintEntries(hint)], entries);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 Deno.test("hint file: a file that is longer than one chunk is decoded completely", () => {

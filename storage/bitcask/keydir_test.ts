@@ -1,6 +1,6 @@
 import v8 from "node:v8";
 import vm from "node:vm";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, toHex } from "../util/bytes.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { REMOVED } from "../journal/log_records.ts";
@@ -49,7 +49,7 @@ function like(model: Model, keydir: Keydir, segments: number): void {
   }
 }
 
-Deno.test("keydir: after any changes it has the same keys, record positions and record sizes as a Map", () => {
+Deno.test("keydir: after any changes it has the same keys, record positions and record sizes as a Map", async () => {
   const property = fc.property(fc.array(step, { maxLength: 120 }), (steps) => {
     const keydir = new Keydir();
     const model: Model = new Map();
@@ -71,7 +71,7 @@ Deno.test("keydir: after any changes it has the same keys, record positions and 
     });
     like(model, keydir, steps.length >> 4);
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 Deno.test("keydir: newestDirty returns the newest segment that contains replaced records or removals", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeLatin1, encodeUtf8 } from "../util/bytes.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { RedisHash, RedisSet, RedisSortedSet } from "./collections.ts";
@@ -9,9 +9,9 @@ const encoded = (texts: readonly string[]) => encodeEntries(texts.map(encodeUtf8
 /** A chunk has 512 entries, and is cut at 1,024. */
 const nearBorder = fc.oneof(fc.nat(3), fc.constantFrom(511, 512, 513, 1_023, 1_024, 1_025), fc.nat(2_000));
 
-Deno.test("entries behave like an array, also across the borders of chunks", () => {
+Deno.test("entries behave like an array, also across the borders of chunks", async () => {
   const splices = fc.array(fc.tuple(nearBorder, nearBorder, nearBorder), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(nearBorder, splices, (length, splices) => {
       let next = 0;
       const fresh = (length: number) => Array.from({ length }, () => next++ % 97 === 0 ? "" : String(next));
@@ -52,10 +52,10 @@ Deno.test("a damaged encoding is refused, or its entries make up exactly its byt
   assertEquals(Entries.decode(Uint8Array.of(...bytes, 0)), null);
 });
 
-Deno.test("a hash, a set and a sorted set behave like a map, also when they are encoded in between", () => {
+Deno.test("a hash, a set and a sorted set behave like a map, also when they are encoded in between", async () => {
   const change = fc.tuple(fc.nat(2_500), fc.constantFrom(null, -Infinity, -1, 0, 0.5, 7, Infinity));
   const steps = fc.array(fc.array(change, { maxLength: 1_500, size: "max" }), { minLength: 3, maxLength: 3 });
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (steps) => {
       const model = new Map<string, number>();
       let all = [Entries.empty(), Entries.empty(), Entries.empty()];

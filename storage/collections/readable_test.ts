@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeUtf8Strict, encodeUtf8 } from "../util/bytes.ts";
 import { assertEquals, assertThrows } from "../util/testing/assert.ts";
 import { COLLECTIONS, encodeField, encodeScored } from "./collections.ts";
@@ -13,24 +13,26 @@ const anyBytes = fc.oneof(
 );
 const anyScore = fc.oneof(fc.double({ noNaN: true }), fc.constantFrom(0, -0, Infinity, -Infinity));
 
-Deno.test("a collection that the commands have made comes back from its JSON, byte for byte", () => {
-  fc.assert(fc.property(fc.array(fc.tuple(anyBytes, anyBytes, anyScore), { minLength: 1 }), (members) => {
-    const hash = new COLLECTIONS.hash(Entries.empty());
-    const set = new COLLECTIONS.set(Entries.empty());
-    const zset = new COLLECTIONS.zset(Entries.empty());
-    const list = new COLLECTIONS.list(Entries.empty());
-    for (const [member, value, score] of members) {
-      hash.set(member, value);
-      if (set.add(member)) zset.insert({ member, score });
-      list.entries.splice(0, 0, [member]);
-    }
-    for (const [name, { entries }] of Object.entries({ hash, set, zset, list })) {
-      const type = name as CollectionType;
-      const stored = { value: entries.encode(), contentType: COLLECTION_CONTENT_TYPES[type] };
-      const shown = JSON.parse(JSON.stringify(showCollection(stored.value, stored.contentType)))[type];
-      assertEquals(readCollection(type, type === "list" ? shown : shown.reverse()), stored);
-    }
-  }));
+Deno.test("a collection that the commands have made comes back from its JSON, byte for byte", async () => {
+  await fc.assert(
+    fc.property(fc.array(fc.tuple(anyBytes, anyBytes, anyScore), { minLength: 1 }), (members) => {
+      const hash = new COLLECTIONS.hash(Entries.empty());
+      const set = new COLLECTIONS.set(Entries.empty());
+      const zset = new COLLECTIONS.zset(Entries.empty());
+      const list = new COLLECTIONS.list(Entries.empty());
+      for (const [member, value, score] of members) {
+        hash.set(member, value);
+        if (set.add(member)) zset.insert({ member, score });
+        list.entries.splice(0, 0, [member]);
+      }
+      for (const [name, { entries }] of Object.entries({ hash, set, zset, list })) {
+        const type = name as CollectionType;
+        const stored = { value: entries.encode(), contentType: COLLECTION_CONTENT_TYPES[type] };
+        const shown = JSON.parse(JSON.stringify(showCollection(stored.value, stored.contentType)))[type];
+        assertEquals(readCollection(type, type === "list" ? shown : shown.reverse()), stored);
+      }
+    }),
+  );
 });
 
 Deno.test("bytes that are almost a collection have a format error, and are shown as bytes", () => {

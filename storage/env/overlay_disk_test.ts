@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { Simulation } from "./simulated/simulation.ts";
 import { type Disk, DiskError } from "./environment.ts";
 import { OverlayDisk } from "./overlay_disk.ts";
@@ -91,8 +91,8 @@ function isFile(disk: Disk, path: string): boolean {
   return outcome(disk, { kind: "make", path }) === "exists";
 }
 
-Deno.test("OverlayDisk (a copy-on-write disk): it shows the files of the real disk, but all changes stay in memory", () => {
-  fc.assert(
+Deno.test("OverlayDisk (a copy-on-write disk): it shows the files of the real disk, but all changes stay in memory", async () => {
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 30 }), (operations) => {
       const real = machine();
       const below = machine();

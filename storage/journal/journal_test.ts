@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { equalBytes } from "../util/bytes.ts";
 import { DiskError } from "../env/environment.ts";
 import {
@@ -207,7 +207,7 @@ Deno.test("journal: with the sync policies `never` and `intervalMs`, an append i
 
 Deno.test("journal: after reopening, all records are complete and in order, also across several segments", async () => {
   const parts = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 4 });
-  const property = fc.asyncProperty(fc.nat(), fc.array(parts, { maxLength: 30 }), async (seed, records) => {
+  const property = fc.property(fc.nat(), fc.array(parts, { maxLength: 30 }), async (seed, records) => {
     const world = simulatedWorld(seed);
     const { journal } = await open(world, "always", 1024);
     for (const [i, record] of records.entries()) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { compareBytes } from "../util/bytes.ts";
 import { DeadRanges } from "./dead_ranges.ts";
@@ -8,9 +8,9 @@ const BYTES = [0, 1, 255];
 const KEYS = BYTES.flatMap((a) => [[a], ...BYTES.flatMap((b) => [[a, b], ...BYTES.map((c) => [a, b, c])])])
   .map((bytes) => Uint8Array.from(bytes));
 
-Deno.test("dead ranges: they cover exactly the keys that were added and not revived since", () => {
+Deno.test("dead ranges: they cover exactly the keys that were added and not revived since", async () => {
   const index = fc.nat({ max: KEYS.length - 1 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(index, fc.option(index, { freq: 2 })), { maxLength: 30 }), (calls) => {
       const ranges = new DeadRanges();
       const isDead = KEYS.map(() => false);

@@ -1,6 +1,6 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, toHex } from "../util/bytes.ts";
-import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { KeyOrder } from "./key_order.ts";
 import { KeyIndex } from "./key_index.ts";
 import { KeyTable } from "./key_table.ts";
@@ -29,7 +29,7 @@ function like(model: Model, index: KeyIndex, partition: number): void {
  * Apply random steps to a key index and to a Map. Both must then have the same content. To find a planted bug, use more
  * runs and end at the first failure.
  */
-function matchesModel(numRuns: number, endOnFailure: boolean): void {
+async function matchesModel(numRuns: number, endOnFailure: boolean): Promise<void> {
   const property = fc.property(fc.array(step, { maxLength: 300 }), (steps) => {
     const index = new KeyIndex();
     const model: Model = new Map();
@@ -48,31 +48,31 @@ function matchesModel(numRuns: number, endOnFailure: boolean): void {
     }
     assertEquals([index.keys, index.arena.liveBytes, index.partitions().length], [0, 0, 0]);
   });
-  fc.assert(property, { numRuns, endOnFailure });
+  await fc.assert(property, { numRuns, endOnFailure });
 }
 
 Deno.test("key index: after any changes it has the same keys and records as a Map", () =>
   matchesModel(100, false));
 
 /** Replace a method by a broken one, and check that the property fails. */
-function planted<T>(
+async function planted<T>(
   prototype: T,
   method: keyof T,
   broken: (this: T, ...parameters: never[]) => unknown,
-): void {
+): Promise<void> {
   const whole = Object.getOwnPropertyDescriptor(prototype, method)!;
   Object.defineProperty(prototype, method, { ...whole, value: broken });
   try {
-    assertThrows(() => matchesModel(20_000, true));
+    await assertRejects(() => matchesModel(20_000, true));
   } finally {
     Object.defineProperty(prototype, method, whole);
   }
 }
 
-Deno.test("planted bug is caught: the key table keeps removed keys, or the key order misses a change", () => {
-  planted(KeyTable.prototype, "remove", () => {});
-  planted(KeyOrder.prototype, "insert", () => {});
-  planted(KeyOrder.prototype, "remove", () => {});
+Deno.test("planted bug is caught: the key table keeps removed keys, or the key order misses a change", async () => {
+  await planted(KeyTable.prototype, "remove", () => {});
+  await planted(KeyOrder.prototype, "insert", () => {});
+  await planted(KeyOrder.prototype, "remove", () => {});
 });
 
 Deno.test("key index: the memory of overwritten records is freed, and buffers returned by get() never change", () => {

@@ -1,5 +1,5 @@
-import fc from "fast-check";
-import { assertEquals, assertThrows } from "../util/testing/assert.ts";
+import * as fc from "fast-check";
+import { assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { Arena } from "./arena.ts";
 import { sortInSlices } from "./sort_entries.ts";
 
@@ -8,8 +8,8 @@ const end = fc.string({ unit: fc.constantFrom("\0", "a", "b"), minLength: 1, max
 const keys = fc.tuple(fc.constantFrom("", "k", "user:"), fc.uniqueArray(end, { maxLength: 300, size: "max" }))
   .map(([start, ends]) => ends.map((end) => start + end));
 
-function matchesModel(arenaOf: () => Arena): void {
-  fc.assert(
+async function matchesModel(arenaOf: () => Arena): Promise<void> {
+  await fc.assert(
     fc.property(keys, fc.constantFrom(30, 1000), (keys, chunkKeys) => {
       const arena = arenaOf();
       const bytes = keys.map((key) => new TextEncoder().encode(key));
@@ -24,7 +24,7 @@ function matchesModel(arenaOf: () => Arena): void {
 
 Deno.test("sorting entries: the order is the same as with Array.sort", () => matchesModel(() => new Arena()));
 
-Deno.test("planted bug is caught: keys are compared in the wrong byte order, or one byte is left out", () => {
+Deno.test("planted bug is caught: keys are compared in the wrong byte order, or one byte is left out", async () => {
   class Reversed extends Arena {
     override keyWord(entry: number, from: number): number {
       const word = super.keyWord(entry, from);
@@ -36,6 +36,6 @@ Deno.test("planted bug is caught: keys are compared in the wrong byte order, or 
       return super.keyWord(entry, from + 1);
     }
   }
-  assertThrows(() => matchesModel(() => new Reversed()));
-  assertThrows(() => matchesModel(() => new Gapped()));
+  await assertRejects(() => matchesModel(() => new Reversed()));
+  await assertRejects(() => matchesModel(() => new Gapped()));
 });

@@ -1,15 +1,15 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { BlockCache } from "./block_cache.ts";
 
 const MAX_BYTES = 16;
 const LONGEST = new Uint8Array(MAX_BYTES);
 
-Deno.test("block cache: within its size, it returns a block as it was put, or not at all", () => {
+Deno.test("block cache: within its size, it returns a block as it was put, or not at all", async () => {
   const contentOf = (table: number, block: number) =>
     Uint8Array.from({ length: 1 + block % (MAX_BYTES + 1) }, (_, i) => 61 * table + block + i);
   const steps = fc.array(fc.tuple(fc.nat(3), fc.nat(60), fc.nat(200)), { maxLength: 800, size: "max" });
-  fc.assert(fc.property(fc.integer({ min: MAX_BYTES, max: 1_600 }), steps, (sizeBytes, steps) => {
+  await fc.assert(fc.property(fc.integer({ min: MAX_BYTES, max: 1_600 }), steps, (sizeBytes, steps) => {
     const cache = new BlockCache(sizeBytes, MAX_BYTES);
     for (const [table, block, chance] of steps) {
       const content = contentOf(table, block);

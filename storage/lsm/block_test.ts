@@ -1,6 +1,6 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, toHex, varintAt, varintBytes } from "../util/bytes.ts";
-import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { BlockBuilder, BlockIterator, findInBlock } from "./block.ts";
 import { REMOVED } from "./cursor.ts";
 
@@ -48,8 +48,8 @@ function found(bytes: Uint8Array, at: number): Uint8Array | null | undefined {
   return tag === 0 ? null : bytes.slice(recordAt, recordAt + tag - 1);
 }
 
-function matchesModel(numRuns: number): void {
-  fc.assert(
+async function matchesModel(numRuns: number): Promise<void> {
+  await fc.assert(
     fc.property(entries, fc.array(key, { maxLength: 20 }), (entries, others) => {
       const { bytes, from, to } = blockOf(entries);
       const iterator = new BlockIterator();
@@ -73,13 +73,13 @@ function matchesModel(numRuns: number): void {
 
 Deno.test("block: iterating and searching find exactly the entries that were added", () => matchesModel(300));
 
-Deno.test("planted bug is caught: the block builder stores a wrong byte of some keys", () => {
+Deno.test("planted bug is caught: the block builder stores a wrong byte of some keys", async () => {
   const { add } = BlockBuilder.prototype;
   BlockBuilder.prototype.add = function (key, ...rest) {
     add.call(this, key.length > 2 ? key.with(1, 0) : key, ...rest);
   };
   try {
-    assertThrows(() => matchesModel(300));
+    await assertRejects(() => matchesModel(300));
   } finally {
     BlockBuilder.prototype.add = add;
   }

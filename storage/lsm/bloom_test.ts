@@ -1,5 +1,5 @@
-import fc from "fast-check";
-import { assert, assertEquals, assertThrows } from "../util/testing/assert.ts";
+import * as fc from "fast-check";
+import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { buildFilter, filterHash, mayHold } from "./bloom.ts";
 
@@ -7,8 +7,8 @@ function hashOf(partition: number, n: number): number {
   return filterHash(partition, hashKey(new TextEncoder().encode(`key ${n}`)));
 }
 
-function findsItsKeys(lookedFor: (hash: number) => number): void {
-  fc.assert(fc.property(fc.nat(3000), fc.nat(65535), (count, partition) => {
+async function findsItsKeys(lookedFor: (hash: number) => number): Promise<void> {
+  await fc.assert(fc.property(fc.nat(3000), fc.nat(65535), (count, partition) => {
     const hashes = Array.from({ length: count }, (_, n) => hashOf(partition, n));
     const filter = buildFilter(hashes);
     for (const hash of hashes) assert(mayHold(filter, lookedFor(hash)));
@@ -17,8 +17,8 @@ function findsItsKeys(lookedFor: (hash: number) => number): void {
 
 Deno.test("bloom: the filter finds every key that it was built from", () => findsItsKeys((hash) => hash));
 
-Deno.test("planted bug is caught: the Bloom filter is asked for the wrong hash of a key", () => {
-  assertThrows(() => findsItsKeys((hash) => (hash ^ hash << 1) >>> 0));
+Deno.test("planted bug is caught: the Bloom filter is asked for the wrong hash of a key", async () => {
+  await assertRejects(() => findsItsKeys((hash) => (hash ^ hash << 1) >>> 0));
 });
 
 Deno.test("bloom: about 1 % of absent keys pass the filter; the same key in another partition counts as absent", () => {

@@ -1,5 +1,5 @@
-import fc from "fast-check";
-import { assertEquals, assertThrows } from "../util/testing/assert.ts";
+import * as fc from "fast-check";
+import { assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { type Cursor, MergingCursor } from "./cursor.ts";
 
 /** A cursor over keys of one byte. The record is the sequence number of the source. */
@@ -32,8 +32,8 @@ const sources = fc.array(
   { maxLength: 9, size: "max" },
 );
 
-function matchesModel(isYoungestFirst: boolean): void {
-  fc.assert(fc.property(sources, (sources) => {
+async function matchesModel(isYoungestFirst: boolean): Promise<void> {
+  await fc.assert(fc.property(sources, (sources) => {
     const model = new Map<number, number>();
     sources.forEach((keys, sequence) => keys.forEach((key) => model.set(key, sequence)));
     const cursors = sources.map((keys, sequence) => new ArrayCursor(sequence, keys));
@@ -50,6 +50,6 @@ function matchesModel(isYoungestFirst: boolean): void {
 Deno.test("merging memtables and SSTables yields each key once, in order, with the record of the newest source", () =>
   matchesModel(true));
 
-Deno.test("planted bug is caught: a merge returns the record of the oldest source instead of the newest", () => {
-  assertThrows(() => matchesModel(false));
+Deno.test("planted bug is caught: a merge returns the record of the oldest source instead of the newest", async () => {
+  await assertRejects(() => matchesModel(false));
 });

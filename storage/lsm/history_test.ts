@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes } from "../util/bytes.ts";
 import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { keyOf, recordOf } from "../testing/operation.ts";
@@ -63,7 +63,7 @@ function show(engine: LsmEngine, model: Model): void {
 /** Write, drop, compact and reopen at random. The engine must show the same as a simple model. */
 async function matchesModel(numRuns: number): Promise<void> {
   const steps = fc.array(step, { minLength: 10, maxLength: 120, size: "max" });
-  const property = fc.asyncProperty(fc.nat(), steps, async (seed, steps) => {
+  const property = fc.property(fc.nat(), steps, async (seed, steps) => {
     const world = simulatedWorld(seed);
     const open = () => world.settle(openLsmEngine({ ...world.place(), ...TINY }));
     const model: Model = new Map();

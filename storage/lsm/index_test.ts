@@ -1,12 +1,12 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, toHex } from "../util/bytes.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { BlockIndex, boundBetween, IndexBuilder } from "./index.ts";
 
 const key = fc.uint8Array({ minLength: 1, maxLength: 8 }).map((bytes) => bytes.map((byte) => byte % 3));
 
-Deno.test("SSTable index: two blocks are separated by a short key that lies between their keys", () => {
-  fc.assert(fc.property(key, key, (a, b) => {
+Deno.test("SSTable index: two blocks are separated by a short key that lies between their keys", async () => {
+  await fc.assert(fc.property(key, key, (a, b) => {
     const order = compareBytes(a, b);
     if (order === 0) return;
     const [before, after] = order < 0 ? [a, b] : [b, a];
@@ -16,10 +16,10 @@ Deno.test("SSTable index: two blocks are separated by a short key that lies betw
   }));
 });
 
-Deno.test("index: find returns the block that has the key", () => {
+Deno.test("index: find returns the block that has the key", async () => {
   const blocks = fc.uniqueArray(key, { selector: toHex, minLength: 1, maxLength: 60, size: "max" })
     .map((keys) => keys.toSorted(compareBytes));
-  fc.assert(fc.property(blocks, fc.nat(5), (keys, perBlock) => {
+  await fc.assert(fc.property(blocks, fc.nat(5), (keys, perBlock) => {
     const builder = new IndexBuilder();
     const firsts: number[] = [];
     for (let i = 0; i < keys.length; i += perBlock + 1) {
@@ -43,10 +43,10 @@ Deno.test("index: find returns the block that has the key", () => {
 
 const key0 = new Uint8Array(0);
 
-Deno.test("index: with shared prefixes and heads, it returns what was added, and finds absent keys as a list does", () => {
+Deno.test("index: with shared prefixes and heads, it returns what was added, and finds absent keys as a list does", async () => {
   const sorted = fc.uniqueArray(key, { selector: toHex, maxLength: 200, size: "max" })
     .map((keys) => [key0, ...keys.toSorted(compareBytes)]);
-  fc.assert(fc.property(sorted, fc.array(key), fc.nat(1), (bounds, others, headBytes) => {
+  await fc.assert(fc.property(sorted, fc.array(key), fc.nat(1), (bounds, others, headBytes) => {
     const builder = new IndexBuilder();
     bounds.forEach((bound, i) => builder.add(10 * i + headBytes, 10 - headBytes, bound));
     const index = new BlockIndex(builder.finish());

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { DiskError } from "../env/environment.ts";
 import { assert, assertEquals, assertRejects } from "../util/testing/assert.ts";
 import { EngineError } from "../engine/engine.ts";
@@ -35,8 +35,8 @@ const edit: fc.Arbitrary<Edit> = fc.record({
   damaged: fc.array(u32, { maxLength: 4 }),
 });
 
-Deno.test("manifest edits: decoding restores an encoded edit, and returns null if bytes are missing or left over", () => {
-  fc.assert(
+Deno.test("manifest edits: decoding restores an encoded edit, and returns null if bytes are missing or left over", async () => {
+  await fc.assert(
     fc.property(edit, (edit) => {
       const encoded = encodeEdit(edit);
       assertEquals(decodeEdit(encoded), edit);
@@ -190,9 +190,9 @@ Deno.test("FAULTS 47: a manifest of a newer format is refused, and no file is ch
   assertEquals(world.disk.snapshot(), before);
 });
 
-Deno.test("manifest: a snapshot of the state gives the same result as replaying all edits", () => {
+Deno.test("manifest: a snapshot of the state gives the same result as replaying all edits", async () => {
   const step = fc.record({ level: fc.nat(2), drop: fc.option(fc.nat(6)), remove: fc.option(fc.nat(20)) });
-  fc.assert(fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
+  await fc.assert(fc.property(fc.array(step, { maxLength: 40, size: "max" }), (steps) => {
     let version = new LsmVersion(firstEdit({ serial: 1, bytes: new Uint8Array(16) }), null);
     steps.forEach(({ level, drop, remove }, i) => {
       const removed = remove !== null && version.has(remove) ? [remove] : [];

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals } from "../util/testing/assert.ts";
 import { hashKey } from "../keys/key_table.ts";
 import { REMOVED } from "./cursor.ts";
@@ -52,8 +52,8 @@ function check(memtable: Memtable, model: Model, dropped: ReadonlySet<number>): 
   }
 }
 
-Deno.test("memtable: after any changes it has the same keys, records and counts as a Map", () => {
-  fc.assert(fc.property(fc.array(change, { maxLength: 20 }), (changes) => {
+Deno.test("memtable: after any changes it has the same keys, records and counts as a Map", async () => {
+  await fc.assert(fc.property(fc.array(change, { maxLength: 20 }), (changes) => {
     const memtable = new Memtable(1, 1);
     const model: Model = new Map(PARTITIONS.map((partition) => [partition, new Map()]));
     const dropped = new Set<number>();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { LevelSizes } from "./levels.ts";
 import { DEFAULTS } from "./options.ts";
@@ -99,8 +99,8 @@ const flushes = fc.array(
   { maxLength: 40, size: "max" },
 );
 
-Deno.test("compaction: a newer version of a key never ends up in a deeper level than an older version, and compaction terminates", () => {
-  fc.assert(fc.property(flushes, fc.constantFrom(10, 100, 1000), (flushes, levelBytes) => {
+Deno.test("compaction: a newer version of a key never ends up in a deeper level than an older version, and compaction terminates", async () => {
+  await fc.assert(fc.property(flushes, fc.constantFrom(10, 100, 1000), (flushes, levelBytes) => {
     const store = new Store(levelBytes);
     const lastKeys: Uint8Array[] = Array.from({ length: LEVELS }, () => new Uint8Array(0));
     for (const { from, length, removed, damage } of flushes) {
@@ -156,8 +156,8 @@ Deno.test("FAULTS 40: while a damaged table blocks compaction, level 0 keeps few
   assert(peak < SETTINGS.level0Tables + Math.log2(flushes), `${peak} tables`);
 });
 
-Deno.test("compaction: a full compaction puts all data into one level, and drops the records of removals", () => {
-  fc.assert(fc.property(flushes, (flushes) => {
+Deno.test("compaction: a full compaction puts all data into one level, and drops the records of removals", async () => {
+  await fc.assert(fc.property(flushes, (flushes) => {
     const store = new Store();
     for (const { from, length, removed, damage } of flushes) {
       store.flush(from, Math.min(255, from + length), removed);

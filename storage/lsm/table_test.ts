@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes } from "../util/bytes.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { EngineError } from "../engine/engine.ts";
@@ -52,7 +52,7 @@ const some: TestEntries = Array.from({ length: 60 }, (_, i) => ({
   record: i % 9 === 8 ? null : new Uint8Array(10 + i % 5).fill(i),
 }));
 
-Deno.test("table: get, scan and seek find exactly the keys that were written", () => {
+Deno.test("table: get, scan and seek find exactly the keys that were written", async () => {
   const property = fc.property(
     entries,
     fc.array(entry, { maxLength: 10 }),
@@ -87,7 +87,7 @@ Deno.test("table: get, scan and seek find exactly the keys that were written", (
       assertEquals(table.isFooterWhole(), true);
     },
   );
-  fc.assert(property, { numRuns: 60 });
+  await fc.assert(property, { numRuns: 60 });
 });
 
 Deno.test("table: if the filter wrongly admits a key, the large record in its place is not read", () => {

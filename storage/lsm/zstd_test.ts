@@ -1,11 +1,11 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { createZstdDecompress, zstdDecompressSync } from "node:zlib";
 import { concatBytes } from "../util/bytes.ts";
 import { assert, assertEquals } from "../util/testing/assert.ts";
 import { compress, decompress, openContext, OUTPUT_BYTES, type StreamInternals } from "./zstd.ts";
 
 /** A pattern that compresses poorly, so that its frames are long. */
-const NOISE = Uint8Array.from(fc.sample(fc.noBias(fc.nat(63)), { seed: 1, numRuns: OUTPUT_BYTES }));
+const NOISE = Uint8Array.from(await fc.sample(fc.noBias(fc.nat(63)), { seed: 1, numRuns: OUTPUT_BYTES }));
 
 function frameOf(sizeBytes: number, pattern: Uint8Array = Uint8Array.of(1, 2, 3)): Uint8Array {
   const content = new Uint8Array(sizeBytes);
@@ -43,7 +43,7 @@ Deno.test("zstd: a handle that is missing, or works differently, is not used", (
   }
 });
 
-Deno.test("zstd: the kept context agrees with the public function, also after truncated and damaged frames", () => {
+Deno.test("zstd: the kept context agrees with the public function, also after truncated and damaged frames", async () => {
   const size = fc.oneof(
     fc.nat(20_000),
     fc.integer({ min: OUTPUT_BYTES - 2, max: OUTPUT_BYTES + 2 }),
@@ -64,7 +64,7 @@ Deno.test("zstd: the kept context agrees with the public function, also after tr
       return null;
     }
   };
-  fc.assert(fc.property(fc.array(anyFrame), (frames) => {
+  await fc.assert(fc.property(fc.array(anyFrame), (frames) => {
     // The contents are compared at the end, because a later call must not change them.
     const contents = frames.map((frame) => outcomeOf(() => decompress(frame)));
     for (const [index, frame] of frames.entries()) {

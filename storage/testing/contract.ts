@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { equalBytes } from "../util/bytes.ts";
 import type { DiskFile } from "../env/environment.ts";
 import { LIMITS } from "../util/limits.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { equalBytes } from "../util/bytes.ts";
 import { LIMITS } from "../util/limits.ts";
 import { assert, assertEquals, assertRejects, assertThrows } from "../util/testing/assert.ts";
@@ -153,7 +153,7 @@ async function batchesAreAtomic(
  */
 async function failedSync(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { minLength: 10, maxLength: 40, size: "max" });
-  const property = fc.asyncProperty(fc.nat(), some, fc.boolean(), async (seed, operations, isPowerCut) => {
+  const property = fc.property(fc.nat(), some, fc.boolean(), async (seed, operations, isPowerCut) => {
     await play(subject, newWorld(seed), [
       ...operations.slice(0, 5),
       { kind: "afflict", affliction: "syncErrorRate", rate: 0.2 },
@@ -235,7 +235,7 @@ async function fullDisk(subject: EngineSubject, newWorld: (seed: number) => Faul
  */
 async function noDescriptor(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { minLength: 20, maxLength: 60, size: "max" });
-  const property = fc.asyncProperty(fc.nat(), some, fc.boolean(), async (seed, operations, isTotal) => {
+  const property = fc.property(fc.nat(), some, fc.boolean(), async (seed, operations, isTotal) => {
     await play(subject, newWorld(seed), [
       ...operations.slice(0, 5),
       { kind: "afflict", affliction: "exhaustedRate", rate: isTotal ? 1 : 0.3 },
@@ -249,7 +249,7 @@ async function noDescriptor(subject: EngineSubject, newWorld: (seed: number) => 
 
 async function failedWrite(subject: EngineSubject, newWorld: (seed: number) => FaultyWorld): Promise<void> {
   const some = fc.array(calmOperation, { maxLength: 40, size: "max" });
-  const property = fc.asyncProperty(fc.nat(), some, async (seed, operations) => {
+  const property = fc.property(fc.nat(), some, async (seed, operations) => {
     await play(subject, newWorld(seed), [
       ...operations.slice(0, 5),
       { kind: "afflict", affliction: "writeErrorRate", rate: 0.05 },

@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { HistoryOperation } from "./operation.ts";
 import { HistoryRunner } from "./history.ts";
 import type { EngineSubject, EngineWorld } from "./subject.ts";
@@ -25,7 +25,7 @@ export function histories<W extends EngineWorld>(
   subject: EngineSubject,
   newWorld: (seed: number) => W,
   operation: fc.Arbitrary<HistoryOperation>,
-): fc.IAsyncProperty<[seed: number, operations: HistoryOperation[]]> {
+): fc.Property<[seed: number, operations: HistoryOperation[]]> {
   const operations = fc.array(operation, { maxLength: 60, size: "max" });
-  return fc.asyncProperty(fc.nat(), operations, (seed, all) => play(subject, newWorld(seed), all));
+  return fc.property(fc.nat(), operations, (seed, all) => play(subject, newWorld(seed), all));
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 /** A change of one key, in small numbers. */
 export interface SmallChange {

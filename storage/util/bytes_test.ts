@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { anyText } from "./testing/any_text.ts";
 import { assert, assertEquals } from "./testing/assert.ts";
 import {
@@ -17,8 +17,8 @@ import {
 
 const bytes = fc.uint8Array({ maxLength: 20 });
 
-Deno.test("bytes: compareBytes() orders arrays like their hex texts, and equalBytes() agrees with it", () => {
-  fc.assert(fc.property(bytes, bytes, fc.boolean(), (a, other, same) => {
+Deno.test("bytes: compareBytes() orders arrays like their hex texts, and equalBytes() agrees with it", async () => {
+  await fc.assert(fc.property(bytes, bytes, fc.boolean(), (a, other, same) => {
     const b = same ? a.slice() : other;
     const [x, y] = [toHex(a), toHex(b)];
     assertEquals(Math.sign(compareBytes(a, b)), x < y ? -1 : x > y ? 1 : 0);
@@ -26,8 +26,8 @@ Deno.test("bytes: compareBytes() orders arrays like their hex texts, and equalBy
   }));
 });
 
-Deno.test("bytes: fromHex() reverses toHex(), and returns null for text that is not hex", () => {
-  fc.assert(fc.property(bytes, (a) => {
+Deno.test("bytes: fromHex() reverses toHex(), and returns null for text that is not hex", async () => {
+  await fc.assert(fc.property(bytes, (a) => {
     const hex = Array.from(a, (byte) => byte.toString(16).padStart(2, "0")).join("");
     assertEquals(toHex(a), hex);
     assertEquals(fromHex(hex), a);
@@ -36,14 +36,14 @@ Deno.test("bytes: fromHex() reverses toHex(), and returns null for text that is 
   for (const wrong of ["0", "0g", " 00", "00 ", "0x00", "é0"]) assertEquals(fromHex(wrong), null, wrong);
 });
 
-Deno.test("bytes: concatBytes() joins byte arrays in order", () => {
-  fc.assert(fc.property(fc.array(bytes), (parts) => {
+Deno.test("bytes: concatBytes() joins byte arrays in order", async () => {
+  await fc.assert(fc.property(fc.array(bytes), (parts) => {
     assertEquals([...concatBytes(...parts)], parts.flatMap((part) => [...part]));
   }));
 });
 
-Deno.test("bytes: any text survives UTF-8, and the strict decoder returns null for invalid UTF-8", () => {
-  fc.assert(fc.property(anyText, (text) => {
+Deno.test("bytes: any text survives UTF-8, and the strict decoder returns null for invalid UTF-8", async () => {
+  await fc.assert(fc.property(anyText, (text) => {
     assertEquals(decodeUtf8(encodeUtf8(text)), text);
     assertEquals(decodeUtf8Strict(encodeUtf8(text)), text);
   }));
@@ -52,8 +52,8 @@ Deno.test("bytes: any text survives UTF-8, and the strict decoder returns null f
   assertEquals(decodeUtf8(Uint8Array.of(0xff)), "\ufffd");
 });
 
-Deno.test("bytes: varints have the shortest encoding, and decoding returns the value", () => {
-  fc.assert(fc.property(fc.oneof(fc.nat(300), fc.nat(2 ** 21 + 5), fc.nat(2 ** 32 - 1)), (value) => {
+Deno.test("bytes: varints have the shortest encoding, and decoding returns the value", async () => {
+  await fc.assert(fc.property(fc.oneof(fc.nat(300), fc.nat(2 ** 21 + 5), fc.nat(2 ** 32 - 1)), (value) => {
     const bytes = new Uint8Array(8);
     const end = putVarint(bytes, 1, value);
     assertEquals(end - 1, varintBytes(value));

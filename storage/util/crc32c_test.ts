@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals, assertNotEquals } from "./testing/assert.ts";
 import { crc32c } from "./crc32c.ts";
 
@@ -35,16 +35,16 @@ Deno.test("crc32c: the checksums equal those in RFC 3720 B.4, and those of RLDB,
 
 const bytes = fc.uint8Array({ maxLength: 200 });
 
-Deno.test("crc32c: the checksum equals that of a bitwise calculation, in one chunk or in two", () => {
-  fc.assert(fc.property(bytes, bytes, (head, tail) => {
+Deno.test("crc32c: the checksum equals that of a bitwise calculation, in one chunk or in two", async () => {
+  await fc.assert(fc.property(bytes, bytes, (head, tail) => {
     const whole = Uint8Array.of(...head, ...tail);
     assertEquals(crc32c(whole), bitwise(whole));
     assertEquals(crc32c(tail, crc32c(head)), bitwise(whole));
   }));
 });
 
-Deno.test("crc32c: a single flipped bit always changes the checksum", () => {
-  fc.assert(fc.property(fc.uint8Array({ minLength: 1, maxLength: 100 }), fc.nat(), (message, at) => {
+Deno.test("crc32c: a single flipped bit always changes the checksum", async () => {
+  await fc.assert(fc.property(fc.uint8Array({ minLength: 1, maxLength: 100 }), fc.nat(), (message, at) => {
     const damaged = message.slice();
     const bit = at % (message.length * 8);
     damaged[bit >> 3]! ^= 1 << (bit & 7);
@@ -52,7 +52,7 @@ Deno.test("crc32c: a single flipped bit always changes the checksum", () => {
   }));
 });
 
-Deno.test("crc32c: a long message has the checksum of its short chunks, at any offset and with any seed", () => {
+Deno.test("crc32c: a long message has the checksum of its short chunks, at any offset and with any seed", async () => {
   let state = 1;
   const noise = Uint8Array.from({ length: 70_000 }, () => (state = Math.imul(state, 1_664_525) + 1) >>> 24);
   assertEquals(crc32c(noise), bitwise(noise));
@@ -69,5 +69,5 @@ Deno.test("crc32c: a long message has the checksum of its short chunks, at any o
   for (const edge of [640, 224 + 16_384, 224 + 32_768]) {
     for (let length = edge - 17; length <= edge + 33; length++) check(length, 3, length);
   }
-  fc.assert(fc.property(fc.nat(2 ** 32 - 1), fc.nat(100), fc.nat(69_900), check));
+  await fc.assert(fc.property(fc.nat(2 ** 32 - 1), fc.nat(100), fc.nat(69_900), check));
 });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals, assertMatch } from "./testing/assert.ts";
 import { formatDecimal, isTooLarge, parseUnits } from "./decimal.ts";
 
@@ -18,9 +18,9 @@ Deno.test("decimal: numbers are added exactly, and texts that are not valid numb
   assertEquals([isTooLarge(parseUnits("9e307")!), isTooLarge(2n * parseUnits("9e307")!)], [false, true]);
 });
 
-Deno.test("decimal: sums are exact, and each number is written in only one way", () => {
+Deno.test("decimal: sums are exact, and each number is written in only one way", async () => {
   const digits = fc.bigInt(-(10n ** 40n), 10n ** 40n);
-  fc.assert(fc.property(digits, digits, fc.nat(17), (a, b, places) => {
+  await fc.assert(fc.property(digits, digits, fc.nat(17), (a, b, places) => {
     const sum = formatDecimal(parseUnits(`${a}e-${places}`)! + parseUnits(`${b}e-${places}`)!);
     assertEquals(parseUnits(sum), (a + b) * 10n ** BigInt(17 - places));
     assertMatch(sum, /^(?!-0$)-?(?:0|[1-9]\d*)(?:\.\d{0,16}[1-9])?$/); // no exponent, and no needless zeros

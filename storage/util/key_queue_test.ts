@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeUtf8 } from "./bytes.ts";
 import { type AccessKind, KeyQueue, type QueueEntry } from "./key_queue.ts";
 import { murmur3 } from "./murmur3.ts";
@@ -42,14 +42,14 @@ Deno.test("entries on different keys do not wait for each other", () => {
   assertEquals(begun, ["write0"]);
 });
 
-Deno.test("an entry runs exactly if a plain list has no earlier entry that conflicts with it, also if keys have one hash", () => {
+Deno.test("an entry runs exactly if a plain list has no earlier entry that conflicts with it, also if keys have one hash", async () => {
   const keys = ["user:21620", "user:32611", "other"];
   assertEquals(murmur3(encodeUtf8(keys[0]!)), murmur3(encodeUtf8(keys[1]!)));
   const join = fc.record({
     key: fc.constantFrom(...keys),
     kind: fc.constantFrom<AccessKind>("read", "write"),
   });
-  fc.assert(fc.property(fc.array(fc.oneof(join, fc.nat()), { maxLength: 60, size: "max" }), (steps) => {
+  await fc.assert(fc.property(fc.array(fc.oneof(join, fc.nat()), { maxLength: 60, size: "max" }), (steps) => {
     const begun = new Set<QueueEntry<null>>();
     const queue = new KeyQueue<null>((entry) => begun.add(entry));
     const model: { key: string; kind: AccessKind; entry: QueueEntry<null> }[] = [];

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { toHex } from "./bytes.ts";
 import { LIMITS } from "./limits.ts";
 import { decodeMsgpack, encodeMsgpack, MsgpackError } from "./msgpack.ts";
@@ -28,8 +28,8 @@ const { value } = fc.letrec((tie) => ({
   ),
 }));
 
-Deno.test("msgpack: decoding an encoded value returns an equal value", () => {
-  fc.assert(fc.property(value, (value) => assertEquals(decodeMsgpack(encodeMsgpack(value)), value)));
+Deno.test("msgpack: decoding an encoded value returns an equal value", async () => {
+  await fc.assert(fc.property(value, (value) => assertEquals(decodeMsgpack(encodeMsgpack(value)), value)));
 });
 
 // Nodes compare digests of encoded values, so a new version of the encoder must not choose other bytes.
@@ -61,8 +61,8 @@ Deno.test("msgpack: the bytes of a value stay the same at each size where its fo
   assertEquals(toHex(encodeMsgpack({ b: "ä", a: [null, true, false] })), "82a162a2c3a4a16193c0c3c2");
 });
 
-Deno.test("msgpack: random bytes decode or cause a MsgpackError, and truncated values always cause one", () => {
-  fc.assert(
+Deno.test("msgpack: random bytes decode or cause a MsgpackError, and truncated values always cause one", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       try {
         decodeMsgpack(bytes);
@@ -72,7 +72,7 @@ Deno.test("msgpack: random bytes decode or cause a MsgpackError, and truncated v
     }),
     { numRuns: 2000 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(value, fc.double({ min: 0, max: 1, maxExcluded: true, noNaN: true }), (value, part) => {
       const bytes = encodeMsgpack(value);
       refuses(bytes.subarray(0, Math.floor(part * bytes.length)), "cut short");

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "./testing/assert.ts";
 import { murmur3 } from "./murmur3.ts";
 
@@ -41,8 +41,8 @@ Deno.test("murmur3: known inputs have the expected hashes", () => {
   assertEquals(murmur3(Uint8Array.of(0x21, 0x43, 0x65, 0x87), 0x5082edee), 0x2362f9de);
 });
 
-Deno.test("murmur3: the hash equals that of a simple reference implementation", () => {
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(0xffffffff), (bytes, seed) => {
+Deno.test("murmur3: the hash equals that of a simple reference implementation", async () => {
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 70 }), fc.nat(0xffffffff), (bytes, seed) => {
     assertEquals(murmur3(bytes, seed), model(bytes, seed));
   }));
 });

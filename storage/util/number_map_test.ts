@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { NumberMap } from "./number_map.ts";
 import { assertEquals } from "./testing/assert.ts";
 
@@ -7,26 +7,28 @@ const anyKey = fc.tuple(fc.integer({ min: -20, max: 20 }), fc.constantFrom(1, 64
   a * b
 );
 
-Deno.test("a NumberMap has the same entries as a Map after any sets and deletes", () => {
-  fc.assert(fc.property(fc.array(fc.tuple(anyKey, fc.option(fc.nat())), { size: "large" }), (changes) => {
-    const [map, model] = [new NumberMap<number>(), new Map<number, number>()];
-    for (const [key, value] of changes) {
-      assertEquals(map.get(key), model.get(key));
-      if (value === null) {
-        assertEquals(map.delete(key), model.get(key));
-        model.delete(key);
-      } else {
-        map.set(key, value);
-        model.set(key, value);
+Deno.test("a NumberMap has the same entries as a Map after any sets and deletes", async () => {
+  await fc.assert(
+    fc.property(fc.array(fc.tuple(anyKey, fc.option(fc.nat())), { size: "large" }), (changes) => {
+      const [map, model] = [new NumberMap<number>(), new Map<number, number>()];
+      for (const [key, value] of changes) {
+        assertEquals(map.get(key), model.get(key));
+        if (value === null) {
+          assertEquals(map.delete(key), model.get(key));
+          model.delete(key);
+        } else {
+          map.set(key, value);
+          model.set(key, value);
+        }
       }
-    }
-    const keys = [...model.keys()].sort((a, b) => a - b);
-    assertEquals([map.size, map.keys(), [...map.values()]], [
-      model.size,
-      keys,
-      keys.map((key) => model.get(key)),
-    ]);
-  }));
+      const keys = [...model.keys()].sort((a, b) => a - b);
+      assertEquals([map.size, map.keys(), [...map.values()]], [
+        model.size,
+        keys,
+        keys.map((key) => model.get(key)),
+      ]);
+    }),
+  );
 });
 
 Deno.test("a loop over a NumberMap skips the values that are deleted or added during the loop", () => {

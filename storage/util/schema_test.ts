@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   bytes,
   exact,
@@ -64,8 +64,8 @@ Deno.test("schema check: each schema accepts only the values that it describes",
   assertEquals(takes(record({})), [{}]);
 });
 
-Deno.test("schema check: the size limits of a text count its UTF-8 bytes", () => {
-  fc.assert(fc.property(fc.string({ unit: "grapheme" }), (s) => {
+Deno.test("schema check: the size limits of a text count its UTF-8 bytes", async () => {
+  await fc.assert(fc.property(fc.string({ unit: "grapheme" }), (s) => {
     const sizeBytes = new TextEncoder().encode(s).length;
     assertEquals(schema(text(sizeBytes, sizeBytes), s), s);
     if (sizeBytes > 0) refuses(text(sizeBytes - 1), s);

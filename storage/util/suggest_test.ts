@@ -1,6 +1,7 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "./testing/assert.ts";
 import { editDistance, nearest } from "./suggest.ts";
+import { checkProperty } from "./testing/properties.ts";
 
 /** Computes the distance from its recursive definition, which is slow. It may begin with a swap if `swaps` is true. */
 function slowDistance(a: string, b: string, swaps = true): number {
@@ -20,8 +21,8 @@ function slowDistance(a: string, b: string, swaps = true): number {
 
 const word = fc.string({ unit: fc.constantFrom("a", "b", "c"), maxLength: 6 });
 
-Deno.test("edit distance: it equals that of a slow reference implementation, and is 0 only for equal words", () => {
-  fc.assert(fc.property(word, word, (a, b) => {
+Deno.test("edit distance: it equals that of a slow reference implementation, and is 0 only for equal words", async () => {
+  await fc.assert(fc.property(word, word, (a, b) => {
     const distance = editDistance(a, b);
     assertEquals(distance, slowDistance(a, b));
     assertEquals(distance === 1, editDistance(b, a) === 1);
@@ -29,9 +30,9 @@ Deno.test("edit distance: it equals that of a slow reference implementation, and
   }));
 });
 
-Deno.test("edit distance: planted bug: a distance that counts a swap as two edits is detected", () => {
+Deno.test("edit distance: planted bug: a distance that counts a swap as two edits is detected", async () => {
   const forgetful = fc.property(word, word, (a, b) => editDistance(a, b) === slowDistance(a, b, false));
-  assert(fc.check(forgetful, { numRuns: 5000 }).failed);
+  assert((await checkProperty(forgetful, { numRuns: 5000 })).failed);
 });
 
 Deno.test("nearest() suggests a known word for a typo or a prefix, and nothing for an unrelated word", () => {

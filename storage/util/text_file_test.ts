@@ -1,5 +1,5 @@
 import { Buffer } from "node:buffer";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals, assertThrows } from "./testing/assert.ts";
 import { decodeTextFile, InvalidTextError, TextFileDecoder } from "./text_file.ts";
 
@@ -26,15 +26,17 @@ function decodeInChunks(bytes: Uint8Array, chunkBytes: number): string {
   return text + decoder.decode();
 }
 
-Deno.test("a text file is UTF-8 unless its byte order mark says UTF-16, however it is divided into chunks", () => {
-  fc.assert(fc.property(TEXT, fc.constantFrom(...ENCODINGS), CHUNK_BYTES, (text, encode, chunkBytes) => {
-    assertEquals(decodeTextFile(encode(text)), text);
-    assertEquals(decodeInChunks(encode(text), chunkBytes), text);
-  }));
+Deno.test("a text file is UTF-8 unless its byte order mark says UTF-16, however it is divided into chunks", async () => {
+  await fc.assert(
+    fc.property(TEXT, fc.constantFrom(...ENCODINGS), CHUNK_BYTES, (text, encode, chunkBytes) => {
+      assertEquals(decodeTextFile(encode(text)), text);
+      assertEquals(decodeInChunks(encode(text), chunkBytes), text);
+    }),
+  );
 });
 
-Deno.test("a text file with an invalid byte or a NUL is rejected with the number of that line", () => {
-  fc.assert(fc.property(TEXT, TEXT, CHUNK_BYTES, (before, after, chunkBytes) => {
+Deno.test("a text file with an invalid byte or a NUL is rejected with the number of that line", async () => {
+  await fc.assert(fc.property(TEXT, TEXT, CHUNK_BYTES, (before, after, chunkBytes) => {
     const files = [
       Buffer.concat([Buffer.from(before), Buffer.from("é", "latin1"), Buffer.from(after)]),
       Buffer.from(`\ufeff${before}\ud800${after}`, "utf16le"),

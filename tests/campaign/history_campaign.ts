@@ -1,10 +1,10 @@
 /** Plays random histories: operations on a store, in random order with all faults that its machine may have. */
 
-import fc from "fast-check";
 import { anyOperation } from "../../storage/testing/operation.ts";
 import { histories } from "../../storage/testing/histories.ts";
 import type { EngineSubject } from "../../storage/testing/subject.ts";
 import { simulatedWorld } from "../../storage/testing/worlds.ts";
+import { checkProperty } from "../../storage/util/testing/properties.ts";
 
 /** Options of a campaign. */
 export interface HihistoryCampaignOptions {
@@ -26,7 +26,7 @@ export async function historyCampaign(options: HihistoryCampaignOptions): Promis
     onPlayed(++told);
     return simulatedWorld(seed);
   };
-  const { failed, counterexample, errorInstance } = await fc.check(
+  const { failed, counterexample, errorInstance } = await checkProperty(
     histories(subject, newWorld, anyOperation),
     {
       numRuns,

@@ -1,6 +1,6 @@
 /** The engines that read files, when they prefetch first (`storage/engine/prefetch.ts`). */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { EngineError } from "../../storage/engine/engine.ts";
 import { Prefetch, PrefetchMemory } from "../../storage/engine/prefetch.ts";
 import { openEngine } from "../../storage/open.ts";

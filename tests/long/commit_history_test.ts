@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
 import { encodeMsgpack } from "../../storage/util/msgpack.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
@@ -245,10 +245,10 @@ function history(seed: number, size: number, core: Core, steps = 500): Cluster {
   return cluster;
 }
 
-Deno.test("vote on the ring: each epoch has at most one ring, despite restarts and lost, repeated or late messages", () => {
+Deno.test("vote on the ring: each epoch has at most one ring, despite restarts and lost, repeated or late messages", async () => {
   const outcomes = new Set<string>();
   let epochs = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), fc.integer({ min: 1, max: 5 }), (seed, size) => {
       const cluster = history(seed, size, CORE);
       assertEquals(cluster.fault, null);

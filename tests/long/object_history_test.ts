@@ -3,7 +3,7 @@
  * single operations.
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals, equal } from "../../storage/util/testing/assert.ts";
 import { EMPTY_VECTOR } from "../../actors/dynamo/object/version_vector.ts";
 import { createVersion, type StoredObject } from "../../actors/dynamo/object/object.ts";
@@ -19,13 +19,14 @@ import {
   steps,
   stepsWithRetries,
 } from "../../actors/replica_store/testing/history.ts";
+import { checkProperty } from "../../storage/util/testing/properties.ts";
 
 const requestsOf = (object: StoredObject | null) =>
   (object?.siblings ?? []).map((sibling) => sibling.requestId).sort();
 
 /** Whether a planted bug makes the property fail. The first failure ends the check, so it rarely takes long. */
-function found<Ts>(property: fc.IProperty<Ts>): boolean {
-  return fc.check(property, { numRuns: 100_000, endOnFailure: true }).failed;
+async function found<Ts>(property: fc.Property<Ts>): Promise<boolean> {
+  return (await checkProperty(property, { numRuns: 100_000, endOnFailure: true })).failed;
 }
 
 /** The order in which replicas exchange their objects: all pairs of replicas, shuffled. */
@@ -99,16 +100,16 @@ function nothingReturns(core: Core) {
   });
 }
 
-Deno.test("object: siblings are exactly the concurrent writes, and replicas that exchange objects become equal", () => {
-  fc.assert(exactSiblings(CORE), { numRuns: 2000 });
+Deno.test("object: siblings are exactly the concurrent writes, and replicas that exchange objects become equal", async () => {
+  await fc.assert(exactSiblings(CORE), { numRuns: 2000 });
 });
 
-Deno.test("object: a value that was replaced or deleted never returns", () => {
-  fc.assert(nothingReturns(CORE), { numRuns: 1000 });
+Deno.test("object: a value that was replaced or deleted never returns", async () => {
+  await fc.assert(nothingReturns(CORE), { numRuns: 1000 });
 });
 
-Deno.test("object: of the attempts of a re-sent write, only the latest one stays as a sibling", () => {
-  fc.assert(exactSiblings(CORE, stepsWithRetries), { numRuns: 2000 });
+Deno.test("object: of the attempts of a re-sent write, only the latest one stays as a sibling", async () => {
+  await fc.assert(exactSiblings(CORE, stepsWithRetries), { numRuns: 2000 });
 });
 
 const PLANTED: Record<string, Core> = {
@@ -142,14 +143,14 @@ const PLANTED: Record<string, Core> = {
 };
 
 for (const [bug, core] of Object.entries(PLANTED)) {
-  Deno.test(`object: planted bug: ${bug}; the test detects it`, () => {
-    assert(found(exactSiblings(core)));
+  Deno.test(`object: planted bug: ${bug}; the test detects it`, async () => {
+    assert(await found(exactSiblings(core)));
   });
 }
 
-Deno.test("object: planted bug: a replica forgets tombstones; the test sees a deleted value return", () => {
+Deno.test("object: planted bug: a replica forgets tombstones; the test sees a deleted value return", async () => {
   const keep = (object: StoredObject) => liveValues(object).length === 0 ? null : object;
-  assert(found(nothingReturns({ ...CORE, keep })));
+  assert(await found(nothingReturns({ ...CORE, keep })));
 });
 
 /** Changes the first digit of the request ids in an object. They then match no retry marker. */
@@ -180,13 +181,13 @@ const PLANTED_IN_RETRIES: Record<string, Core> = {
 };
 
 for (const [bug, core] of Object.entries(PLANTED_IN_RETRIES)) {
-  Deno.test(`object: planted bug: ${bug}; the test detects it`, () => {
-    assert(found(exactSiblings(core, stepsWithRetries)));
+  Deno.test(`object: planted bug: ${bug}; the test detects it`, async () => {
+    assert(await found(exactSiblings(core, stepsWithRetries)));
   });
 }
 
-Deno.test("object: merge is commutative, associative and idempotent, and includes() tells whether a merge has an effect", () => {
-  fc.assert(
+Deno.test("object: merge is commutative, associative and idempotent, and includes() tells whether a merge has an effect", async () => {
+  await fc.assert(
     fc.property(objectsOfOneKey, fc.nat(), fc.nat(), fc.nat(), (objects, m, n, o) => {
       const [a, b, c] = [m, n, o].map((index) => objects[index % objects.length]!) as [
         StoredObject,

@@ -90,8 +90,8 @@ Deno.test("the default tests draw the same values in every run, and --all draws 
   using project = new Scratch();
   writeIn(project, "tests/deno.json", MANIFEST);
   for (const path of denoJson.test.include) writeIn(project, path, "");
-  const text = `import fc from "fast-check";
-    Deno.writeTextFileSync("drawn", [fc.sample(fc.nat(), 9), Math.random(), crypto.randomUUID()].join(" "));`;
+  const text = `import * as fc from "fast-check";
+    Deno.writeTextFileSync("drawn", [await fc.sample(fc.nat(), 9), Math.random(), crypto.randomUUID()].join(" "));`;
   writeIn(project, "net", text);
   const draw = (flags: string[]) => {
     runIn(project, ...flags);

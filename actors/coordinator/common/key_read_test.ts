@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeObject, encodeObject } from "../../dynamo/object/codec.ts";
 import type { EncodedObject } from "../../dynamo/object/ids.ts";
 import { merge } from "../../dynamo/object/merge.ts";
@@ -247,7 +247,7 @@ Deno.test("atomic key read: it does not wait for its source once the others are 
   assertEquals([said(), after(HELD, "c")], [["a", "b", "c"], "enough"]);
 });
 
-Deno.test("atomic key read: in any order of answers, it ends as a read of whole answers from the same replicas", () => {
+Deno.test("atomic key read: in any order of answers, it ends as a read of whole answers from the same replicas", async () => {
   const both = encodeObject(merge(decodeObject(objectOf(1, 2)), decodeObject(objectOf(2, 1)))).slice();
   const objects: (EncodedObject | null)[] = [null, objectOf(1, 1), objectOf(1, 2), objectOf(2, 1), both];
   const copy = fc.record({ ok: fc.constant(true), object: fc.constantFrom(...objects), gcRound: fc.nat(3) });
@@ -273,7 +273,7 @@ Deno.test("atomic key read: in any order of answers, it ends as a read of whole 
     }
     assertEquals([read.state(), read.isSettled], ["enough", true]);
   });
-  fc.assert(property, { numRuns: 500 });
+  await fc.assert(property, { numRuns: 500 });
 });
 
 Deno.test("key read: during a move, an atomic read asks the owners that stay, unless it leads or one is slow", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -50,7 +50,7 @@ function run(read: StoredObject | null, ...changes: AtomicChange[]) {
 const contextOf = (read: StoredObject | null) => run(read, READ).successes[0]!.context;
 const matches = (read: StoredObject | null, context: Uint8Array) => run(read, swap("new", context)).wrote[0];
 
-Deno.test("batch: its replies and its one version are those of the same changes made one by one", () => {
+Deno.test("batch: its replies and its one version are those of the same changes made one by one", async () => {
   const lines = fc.constantFrom(
     ...["SET k 1", "SET k x NX", "SET k 2 XX KEEPTTL", "APPEND k 1", "APPEND k ", "GET k", "DEL k"],
     ...[`PEXPIREAT k ${NOW_MS}`, `PEXPIREAT k ${NOW_MS + 1}`, "PERSIST k", "PTTL k", "GET other"],
@@ -78,7 +78,7 @@ Deno.test("batch: its replies and its one version are those of the same changes 
     const won = isDeleted ? undefined : values[winner];
     return [isWritten, answer, textsOf(values), won?.value, won?.expiresMs, won?.contentType];
   };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.constantFrom(...starts), changes, (start, changes) => {
       const together = run(start, ...changes);
       let object = start;

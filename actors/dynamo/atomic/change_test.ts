@@ -1,6 +1,6 @@
 import { redisExecutor } from "../../../net/redis/executor.ts";
 import { needsNoSpace } from "../../calls/executor.ts";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
@@ -131,8 +131,8 @@ Deno.test("the time to live of an increment applies only if the increment create
   assertEquals(written(increment, { value, expiresMs: 101 }).write, { value: "3", expiresMs: 101 });
 });
 
-Deno.test("overwriting a value at an offset gives the same bytes as Array.splice(), and a gap before the offset is filled with zeros", () => {
-  fc.assert(
+Deno.test("overwriting a value at an offset gives the same bytes as Array.splice(), and a gap before the offset is filled with zeros", async () => {
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 20 }),
       fc.nat(30),

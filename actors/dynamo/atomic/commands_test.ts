@@ -2,7 +2,7 @@
 
 import { redisExecutor } from "../../../net/redis/executor.ts";
 import { needsNoSpace } from "../../calls/executor.ts";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -211,7 +211,7 @@ Deno.test("an error of one command does not undo the other commands of its step"
   assertEquals([replies[0]!.replace(/-WRONGTYPE[^,]*/, "no"), replies[1]], ["+OK, no, :2", "$1 2"]);
 });
 
-Deno.test("damaged `calls` from a peer fail alone, and never crash the leader", () => {
+Deno.test("damaged `calls` from a peer fail alone, and never crash the leader", async () => {
   const step = commands("HSET k f v", "GET k");
   const repliesTo = (calls: Uint8Array) => {
     needsNoSpace({ ...step, calls }, redisExecutor());
@@ -225,7 +225,7 @@ Deno.test("damaged `calls` from a peer fail alone, and never crash the leader", 
   const flipped = fc.tuple(fc.nat(step.calls.length - 1), fc.nat(255)).map(([at, byte]) =>
     step.calls.with(at, byte)
   );
-  fc.assert(fc.property(fc.oneof(flipped, fc.uint8Array()), (calls) => repliesTo(calls).length === 2), {
+  await fc.assert(fc.property(fc.oneof(flipped, fc.uint8Array()), (calls) => repliesTo(calls).length === 2), {
     numRuns: 500,
   });
 });

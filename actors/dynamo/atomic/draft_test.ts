@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { decodeObject, encodeObject } from "../object/codec.ts";
@@ -176,13 +176,13 @@ Deno.test("draft: an assertion stops a leader whose read lacks its own last chan
   assert(createChange(first.object, { ...DRAFT, read: first.object }, next, 0).ok);
 });
 
-Deno.test("draft: whatever a leader has read, its change wins, and takes no value of a put but the winner from readers", () => {
+Deno.test("draft: whatever a leader has read, its change wins, and takes no value of a put but the winner from readers", async () => {
   const step = fc.record({
     is: fc.constantFrom("put", "set", "change", "change", "rewrite", "merge", "merge"),
     ...{ from: fc.nat(), other: fc.nat(), isDelete: fc.boolean() },
     wallMs: fc.constantFrom(1, 2, 9_000),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 20, size: "max" }), (steps) => {
       const objects = [
         put(null, "a", { wallMs: 1 }),

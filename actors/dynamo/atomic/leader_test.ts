@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -338,7 +338,7 @@ Deno.test("leader: changes that are too large for one batch go into the next, in
   assertEquals(decodeUtf8(host.held!.siblings[0]!.value.subarray(-7)), "1234567");
 });
 
-Deno.test("leader: after any failures a change has one answer, and was made once, never, or is in doubt", () => {
+Deno.test("leader: after any failures a change has one answer, and was made once, never, or is in doubt", async () => {
   const failures = fc.array(fc.constantFrom(undefined, undefined, RIVAL, RIVAL, NO_MAJORITY, SILENT), {
     maxLength: 4,
   });
@@ -349,7 +349,7 @@ Deno.test("leader: after any failures a change has one answer, and was made once
     create: failures,
     key: failures,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(script, fc.boolean(), (script, isEqual) => {
       const host = Object.assign(new ScriptedHost(put(null, "0"), structuredClone(script)), { isEqual });
       const [, , answer] = host.run(READ, ADD, READ);

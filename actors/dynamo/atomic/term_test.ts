@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { decodeObject, encodeObject } from "../object/codec.ts";
 import { merge } from "../object/merge.ts";
@@ -48,12 +48,12 @@ Deno.test("a value of another size under a term key is no term", () => {
   assertEquals(termOf({ vector, siblings: [{ ...version!, value: new Uint8Array(25).fill(255) }] }), NO_TERM);
 });
 
-Deno.test("in any order of claims and merges, a store holds the latest term that has reached it", () => {
+Deno.test("in any order of claims and merges, a store holds the latest term that has reached it", async () => {
   const steps = fc.array(fc.tuple(fc.nat(2), fc.option(fc.nat(2), { freq: 2 })), {
     maxLength: 30,
     size: "max",
   });
-  fc.assert(fc.property(steps, (steps) => {
+  await fc.assert(fc.property(steps, (steps) => {
     const held: (StoredObject | null)[] = [null, null, null];
     const model = [NO_TERM, NO_TERM, NO_TERM];
     const taken = new Set<Term>();
@@ -71,9 +71,9 @@ Deno.test("in any order of claims and merges, a store holds the latest term that
   }));
 });
 
-Deno.test("a term of a later ring is later than a lost one, whatever the clocks say", () => {
+Deno.test("a term of a later ring is later than a lost one, whatever the clocks say", async () => {
   const time = fc.double({ min: -1e15, max: 1e15, noNaN: true });
-  fc.assert(fc.property(fc.nat(8_000_000), time, time, (epoch, thenMs, nowMs) => {
+  await fc.assert(fc.property(fc.nat(8_000_000), time, time, (epoch, thenMs, nowMs) => {
     const lost = termOf(take(take(null, B, minTermAt(epoch, thenMs)), B));
     assert(termOf(take(null, A, minTermAt(epoch + 1, nowMs))) > lost);
   }));

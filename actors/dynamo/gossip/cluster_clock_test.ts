@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { ClusterClock } from "./cluster_clock.ts";
 
@@ -109,9 +109,9 @@ Deno.test("cluster clock: it follows clocks that were set back within two second
   }
 });
 
-Deno.test("the time is the lower median of all clocks, also after members have left", () => {
+Deno.test("the time is the lower median of all clocks, also after members have left", async () => {
   const time = fc.integer({ min: TIME - 9, max: TIME + 9 });
-  fc.assert(fc.property(time, fc.array(time), fc.nat(10), (own, others, staying) => {
+  await fc.assert(fc.property(time, fc.array(time), fc.nat(10), (own, others, staying) => {
     const median = (times: number[]) => [own, ...times].sort((a, b) => a - b)[times.length >> 1];
     const clock = clockOf(Object.fromEntries(others.entries()));
     assertEquals(clock.wallMs(own, NOW), median(others));

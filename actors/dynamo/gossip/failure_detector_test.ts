@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { FailureDetector } from "./failure_detector.ts";
 
@@ -94,8 +94,8 @@ Deno.test("failure detector: the normal distribution of the phi accrual paper wo
   assert(suspicions > 50, `${suspicions}`);
 });
 
-Deno.test("failure detector: phi grows while a member is silent, and depends on how often news of it usually arrives", () => {
-  fc.assert(fc.property(fc.integer(), fc.integer({ min: 20, max: 5_000 }), (seed, meanMs) => {
+Deno.test("failure detector: phi grows while a member is silent, and depends on how often news of it usually arrives", async () => {
+  await fc.assert(fc.property(fc.integer(), fc.integer({ min: 20, max: 5_000 }), (seed, meanMs) => {
     const { detector, nowMs } = watch(gossiped(meanMs, 3), 1_500, seed);
     let before = 0;
     for (let silence = 0; silence < 30; silence += 0.5) {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { equalBytes, toHex } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
@@ -20,8 +20,8 @@ const gossips: fc.Arbitrary<Gossip> = fc.record({
   rumours: fc.array(rumour, { maxLength: 64, size: "max" }),
 });
 
-Deno.test("gossip codec: decoding restores an encoded message, and never throws", () => {
-  fc.assert(fc.property(gossips, fc.nat(), fc.integer({ min: 1, max: 255 }), (gossip, where, mask) => {
+Deno.test("gossip codec: decoding restores an encoded message, and never throws", async () => {
+  await fc.assert(fc.property(gossips, fc.nat(), fc.integer({ min: 1, max: 255 }), (gossip, where, mask) => {
     const bytes = encodeGossip(gossip);
     assertEquals(decodeGossip(bytes), gossip);
     const at = where % bytes.length;
@@ -30,11 +30,12 @@ Deno.test("gossip codec: decoding restores an encoded message, and never throws"
     const other = decodeGossip(bytes);
     if (other !== null) assert(equalBytes(encodeGossip(other), bytes), "canonical");
   }));
-  fc.assert(fc.property(fc.uint8Array(), (bytes) => void decodeGossip(bytes)));
+  await fc.assert(fc.property(fc.uint8Array(), (bytes) => void decodeGossip(bytes)));
 });
 
-const message = (rumours: number): Gossip => {
-  return { digest: { epoch: 1, checksum: 1 }, isAnswer: false, rumours: fc.sample(rumour, rumours) };
+const RUMOURS = await fc.sample(rumour, { numRuns: 65 });
+const message = (count: number): Gossip => {
+  return { digest: { epoch: 1, checksum: 1 }, isAnswer: false, rumours: RUMOURS.slice(0, count) };
 };
 
 Deno.test("gossip codec: a message can contain up to 64 rumours, and is refused if it contains more", () => {

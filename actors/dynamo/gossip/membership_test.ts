@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { decodeGossip, encodeGossip } from "./gossip_codec.ts";
@@ -273,29 +273,31 @@ function believed(list: readonly Rumour[]): unknown {
   return sends[0]!.gossip.rumours.slice(1).toSorted((a, b) => a.node < b.node ? -1 : 1);
 }
 
-Deno.test("membership: the result of gossip does not depend on the order or the repetition of rumours", () => {
-  fc.assert(fc.property(rumours, rumours, rumours, (a, b, c) => {
+Deno.test("membership: the result of gossip does not depend on the order or the repetition of rumours", async () => {
+  await fc.assert(fc.property(rumours, rumours, rumours, (a, b, c) => {
     const [ab, ba] = [compareRumours(a, b), compareRumours(b, a)];
     assertEquals(Math.sign(ab) + Math.sign(ba), 0);
     if (ab <= 0 && compareRumours(b, c) <= 0) assert(compareRumours(a, c) <= 0);
     if (ab === 0) assertEquals({ ...a, node: "" }, { ...b, node: "" });
   }));
-  fc.assert(fc.property(fc.array(rumours, { maxLength: 20 }), fc.array(fc.nat()), (list, order) => {
+  await fc.assert(fc.property(fc.array(rumours, { maxLength: 20 }), fc.array(fc.nat()), (list, order) => {
     const shuffled = list.map((rumour, i) => [order[i] ?? 0, rumour] as const)
       .sort((a, b) => a[0] - b[0]).map(([, rumour]) => rumour);
     assertEquals(believed([...shuffled, ...list.slice(0, order.length)]), believed(list));
   }));
 });
 
-Deno.test("FAULTS 56: after random gossip, a node still sends valid messages", () => {
-  fc.assert(fc.property(fc.array(fc.array(rumours, { maxLength: 10 }), { maxLength: 20 }), (messages) => {
-    const view = membership(1, 5);
-    messages.forEach((rumours, i) => {
-      view.onGossip(id(i % 7), { digest: DIGEST, isAnswer: i % 2 === 0, rumours }, i);
-      for (const { gossip } of view.tick(i * ROUND_MS).sends) {
-        assert(gossip.rumours.length <= MAX_RUMOURS);
-        assertEquals(new Set(gossip.rumours.map(({ node }) => node)).size, gossip.rumours.length);
-      }
-    });
-  }));
+Deno.test("FAULTS 56: after random gossip, a node still sends valid messages", async () => {
+  await fc.assert(
+    fc.property(fc.array(fc.array(rumours, { maxLength: 10 }), { maxLength: 20 }), (messages) => {
+      const view = membership(1, 5);
+      messages.forEach((rumours, i) => {
+        view.onGossip(id(i % 7), { digest: DIGEST, isAnswer: i % 2 === 0, rumours }, i);
+        for (const { gossip } of view.tick(i * ROUND_MS).sends) {
+          assert(gossip.rumours.length <= MAX_RUMOURS);
+          assertEquals(new Set(gossip.rumours.map(({ node }) => node)).size, gossip.rumours.length);
+        }
+      });
+    }),
+  );
 });

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { differences, keyDifferences, type KeyPage } from "./difference.ts";
 import { isSameCut } from "./digest.ts";
@@ -17,9 +17,9 @@ function pageOf(held: readonly { key: number; hash: number }[], after: number, c
   return { ok: true, isDamaged: false, keys, next: rest.length > count ? keys.at(-1)!.key : null };
 }
 
-Deno.test("differences: a comparison page by page finds exactly the keys whose hashes differ", () => {
+Deno.test("differences: a comparison page by page finds exactly the keys whose hashes differ", async () => {
   const size = fc.integer({ min: 1, max: 4 });
-  fc.assert(fc.property(side, side, size, size, (mine, theirs, ours, others) => {
+  await fc.assert(fc.property(side, side, size, size, (mine, theirs, ours, others) => {
     const found: unknown[] = [];
     for (let after: number | null = -1; after !== null;) {
       const { differing, next } = keyDifferences(pageOf(mine, after, ours), pageOf(theirs, after, others));
@@ -32,10 +32,10 @@ Deno.test("differences: a comparison page by page finds exactly the keys whose h
   }));
 });
 
-Deno.test("differences: the returned key ranges contain everything that differs between two trees, and nothing else", () => {
+Deno.test("differences: the returned key ranges contain everything that differs between two trees, and nothing else", async () => {
   const digest = fc.option(fc.nat({ max: 1 }).map(byte), { nil: null });
   const chunks = fc.array(fc.tuple(digest, digest), { minLength: 1, maxLength: 8 });
-  fc.assert(fc.property(chunks, (pairs) => {
+  await fc.assert(fc.property(chunks, (pairs) => {
     const last = pairs.length;
     const cuts = [null, ...pairs.slice(1).map((_, n) => byte(n + 1)), null];
     const found = differences(cuts, pairs.map(([mine]) => mine), pairs.map(([, theirs]) => theirs));

@@ -1,6 +1,7 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { checkProperty } from "../../../storage/util/testing/properties.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import type { ObjectHash } from "../object/hash.ts";
 import { type Cut, decodeDigest, type Digest, encodeDigest, type HashedKey, isSameDigest } from "./digest.ts";
@@ -127,8 +128,8 @@ const histories = fc.record({
   page: fc.integer({ min: 1, max: 60 }),
 });
 
-Deno.test("hash tree: after any sequence of writes and scans of the store, its hashes equal those of a simple model", () => {
-  fc.assert(
+Deno.test("hash tree: after any sequence of writes and scans of the store, its hashes equal those of a simple model", async () => {
+  await fc.assert(
     fc.property(histories, ({ held, steps, page }) => {
       const store = new Store(held);
       for (const step of steps) {
@@ -143,8 +144,8 @@ Deno.test("hash tree: after any sequence of writes and scans of the store, its h
   );
 });
 
-Deno.test("hash tree: while the store is scanned, every hash of the tree is either correct or unknown", () => {
-  fc.assert(
+Deno.test("hash tree: while the store is scanned, every hash of the tree is either correct or unknown", async () => {
+  await fc.assert(
     fc.property(histories, ({ held, steps }) => {
       const store = new Store(held);
       for (const step of steps) {
@@ -174,8 +175,8 @@ const PLANTED: Readonly<Record<string, Partial<typeof CORE>>> = {
 };
 
 for (const [bug, core] of Object.entries(PLANTED)) {
-  Deno.test(`hash tree: planted bug: ${bug}; the test detects it`, () => {
-    const found = fc.check(
+  Deno.test(`hash tree: planted bug: ${bug}; the test detects it`, async () => {
+    const found = await checkProperty(
       fc.property(histories, ({ held, steps, page }) => {
         const store = new Store(held, { ...CORE, ...core });
         for (const step of steps) store.play(step);

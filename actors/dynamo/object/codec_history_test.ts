@@ -5,7 +5,7 @@
  */
 
 import { hasLateMark, withLateMark } from "./late_mark.ts";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { sizeBytes } from "./object.ts";
@@ -17,8 +17,8 @@ function refused(bytes: Uint8Array, why: string): void {
   assertThrows(() => decodeObject(bytes), ObjectFormatError, why);
 }
 
-Deno.test("object codec: decoding returns an equal object, and sizeBytes() gives the encoded size", () => {
-  fc.assert(
+Deno.test("object codec: decoding returns an equal object, and sizeBytes() gives the encoded size", async () => {
+  await fc.assert(
     fc.property(objectsOfOneKey, (objects) => {
       for (const object of objects) {
         const bytes = encodeObject(object);
@@ -30,8 +30,8 @@ Deno.test("object codec: decoding returns an equal object, and sizeBytes() gives
   );
 });
 
-Deno.test("object codec: merge(a, b) and merge(b, a) are encoded as the same bytes", () => {
-  fc.assert(
+Deno.test("object codec: merge(a, b) and merge(b, a) are encoded as the same bytes", async () => {
+  await fc.assert(
     fc.property(objectsOfOneKey, fc.nat(), fc.nat(), (objects, m, n) => {
       const [a, b] = [objects[m % objects.length]!, objects[n % objects.length]!];
       assert(equalBytes(encodeObject(merge(a, b)), encodeObject(merge(b, a))));
@@ -41,8 +41,8 @@ Deno.test("object codec: merge(a, b) and merge(b, a) are encoded as the same byt
   );
 });
 
-Deno.test("object codec: an object is refused if it is truncated or has an additional byte", () => {
-  fc.assert(
+Deno.test("object codec: an object is refused if it is truncated or has an additional byte", async () => {
+  await fc.assert(
     fc.property(objectsOfOneKey, (objects) => {
       const bytes = encodeObject(objects.at(-1)!);
       for (let length = 0; length < bytes.length; length++) refused(bytes.subarray(0, length), "");
@@ -52,8 +52,8 @@ Deno.test("object codec: an object is refused if it is truncated or has an addit
   );
 });
 
-Deno.test("object codec: damaged bytes are either refused, or are the exact encoding of another object", () => {
-  fc.assert(
+Deno.test("object codec: damaged bytes are either refused, or are the exact encoding of another object", async () => {
+  await fc.assert(
     fc.property(
       objectsOfOneKey,
       fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { minLength: 1 }),

@@ -5,7 +5,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { change, expire, put, set, termNumber, textsOf } from "../atomic/testing/versions.ts";
 import { expiresAt, shownValues, winningValue } from "./conflicts.ts";
@@ -88,14 +88,14 @@ Deno.test("a PERSIST is void beside a later set with a time to live, also after 
   assertEquals(visibleValues(merge(persisted, expire(newer)), LATER), []);
 });
 
-Deno.test("a value is shown until the expiry time of its last change, at all ports", () => {
+Deno.test("a value is shown until the expiry time of its last change, at all ports", async () => {
   const step = fc.record({
     is: fc.constantFrom("change", "change", "expire", "merge"),
     from: fc.nat(),
     other: fc.nat(),
     expiresMs: fc.constantFrom(SOON, LATER, LATEST, Infinity),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 16, size: "max" }), (steps) => {
       // Each copy has a model: the number of the last change that it knows, and when the value then ends.
       const copies = [{ object: put(null, "v", { expiresMs: SOON }), last: 0, endMs: SOON }];

@@ -1,8 +1,9 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { concatBytes, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
+import { checkProperty } from "../../../storage/util/testing/properties.ts";
 import { EMPTY_VECTOR, type VersionVector } from "./version_vector.ts";
 import { decodeSeen, encodeContext } from "./context.ts";
 import { clockOf } from "./testing/objects.ts";
@@ -38,8 +39,8 @@ function entry(writerId: string, counter: bigint): Uint8Array {
   return bytes;
 }
 
-Deno.test("context: decoding returns the encoded vector", () => {
-  fc.assert(fc.property(vector, key, fc.string(), (vector, key, cluster) => {
+Deno.test("context: decoding returns the encoded vector", async () => {
+  await fc.assert(fc.property(vector, key, fc.string(), (vector, key, cluster) => {
     assertEquals(decodeClock(encodeContext({ vector }, key, cluster), key, cluster), vector);
   }));
 });
@@ -80,21 +81,21 @@ function refusesDamage(decode: Decode) {
   });
 }
 
-Deno.test("FAULTS 23: a context of another key, or of another cluster, is refused", () => {
-  fc.assert(refusesOtherKeys(decodeClock));
+Deno.test("FAULTS 23: a context of another key, or of another cluster, is refused", async () => {
+  await fc.assert(refusesOtherKeys(decodeClock));
   const context = encodeContext({ vector: [{ writerId: A, counter: 1 }] }, encodeUtf8("bc"), "a");
   assertEquals(decodeClock(context, encodeUtf8("c"), "ab"), null);
 });
 
-Deno.test("FAULTS 24: a context is refused if a bit is flipped, or if bytes are missing or added", () => {
-  fc.assert(refusesDamage(decodeClock), { numRuns: 30 });
+Deno.test("FAULTS 24: a context is refused if a bit is flipped, or if bytes are missing or added", async () => {
+  await fc.assert(refusesDamage(decodeClock), { numRuns: 30 });
 });
 
-Deno.test("context: planted bug: the decoder ignores the checksum; the tests for damaged bytes and for other keys detect it", () => {
+Deno.test("context: planted bug: the decoder ignores the checksum; the tests for damaged bytes and for other keys detect it", async () => {
   const careless: Decode = (bytes, key, cluster) =>
     decodeClock(seal(bytes.subarray(0, -4), key), key, cluster);
-  assert(fc.check(refusesOtherKeys(careless)).failed);
-  assert(fc.check(refusesDamage(careless)).failed);
+  assert((await checkProperty(refusesOtherKeys(careless))).failed);
+  assert((await checkProperty(refusesDamage(careless))).failed);
 });
 
 Deno.test("FAULTS 25, 27: a context with the maximum number of entries is accepted, a longer one refused", () => {
@@ -116,9 +117,9 @@ Deno.test("causal context: besides a version vector, it can carry the version (d
   assertEquals(decodeSeen(sealed(u32(0), entry(A, 0n)), FOO, CLUSTER), null, "counter 0");
 });
 
-Deno.test("context: it says whether the client has seen no value, with any vector and own write", () => {
+Deno.test("context: it says whether the client has seen no value, with any vector and own write", async () => {
   const vectors = fc.oneof(vector, fc.constant(EMPTY_VECTOR));
-  fc.assert(fc.property(vectors, fc.option(dot), fc.boolean(), (vector, own, isAbsent) => {
+  await fc.assert(fc.property(vectors, fc.option(dot), fc.boolean(), (vector, own, isAbsent) => {
     const seen = { vector, ...(own && { own }) };
     const decoded = decodeSeen(encodeContext({ ...seen, isAbsent }, FOO, CLUSTER), FOO, CLUSTER);
     assertEquals(decoded, isAbsent ? { ...seen, isAbsent } : seen);

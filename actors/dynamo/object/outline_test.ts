@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { encodeObject } from "./codec.ts";
@@ -21,8 +21,8 @@ const anyObject = fc.array(version, { minLength: 1, maxLength: 3 }).map((version
   return { vector: siblings.map(({ dot }) => dot), siblings };
 });
 
-Deno.test("outline: any head that reaches the last value gives the object with empty values, and its hash", () => {
-  fc.assert(fc.property(anyObject, (object) => {
+Deno.test("outline: any head that reaches the last value gives the object with empty values, and its hash", async () => {
+  await fc.assert(fc.property(anyObject, (object) => {
     const [key, record] = [Uint8Array.of(1), encodeObject(object)];
     const siblings = object.siblings.map((sibling) => ({ ...sibling, value: new Uint8Array(0), crc32c: 0 }));
     const outline = encodeObject({ ...object, siblings }).slice();
@@ -35,8 +35,8 @@ Deno.test("outline: any head that reaches the last value gives the object with e
   }));
 });
 
-Deno.test("outline: a lone tombstone is recognised without decoding, unless its record is cut off", () => {
-  fc.assert(fc.property(anyObject, (object) => {
+Deno.test("outline: a lone tombstone is recognised without decoding, unless its record is cut off", async () => {
+  await fc.assert(fc.property(anyObject, (object) => {
     const record = encodeObject(object);
     assertEquals(isLoneTombstone(record), object.siblings.length === 1 && object.siblings[0]!.tombstone);
     assertEquals(isLoneTombstone(record.subarray(0, -1)), false);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -44,9 +44,9 @@ const histories = fc.array(
   return objects.filter((object) => object !== null);
 });
 
-Deno.test("isSimple() is true only for an object with a single value that does not expire, and little metadata about earlier writes", () => {
+Deno.test("isSimple() is true only for an object with a single value that does not expire, and little metadata about earlier writes", async () => {
   let simple = 0;
-  fc.assert(fc.property(histories, (objects) => {
+  await fc.assert(fc.property(histories, (objects) => {
     for (const object of objects) {
       const { vector, siblings: [first, ...others] } = object;
       const isPlain = first !== undefined && !first.tombstone && first.expiresMs === undefined;
@@ -60,9 +60,9 @@ Deno.test("isSimple() is true only for an object with a single value that does n
   assert(simple > 100);
 });
 
-Deno.test("if replaces(newer, older) is true, merging the two objects gives exactly the newer object", () => {
+Deno.test("if replaces(newer, older) is true, merging the two objects gives exactly the newer object", async () => {
   let replaced = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(histories, (objects) => {
       const records = objects.map((object) => encodeObject(object));
       records.forEach((newer, i) => {
@@ -81,9 +81,9 @@ Deno.test("if replaces(newer, older) is true, merging the two objects gives exac
   assert(replaced > 100);
 });
 
-Deno.test("isSimple(), which validates an object without decoding it, never accepts damaged bytes that cannot be decoded", () => {
+Deno.test("isSimple(), which validates an object without decoding it, never accepts damaged bytes that cannot be decoded", async () => {
   const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 2 });
-  fc.assert(
+  await fc.assert(
     fc.property(histories, damage, fc.nat(200), (objects, changes, kept) => {
       for (const object of objects) {
         const record = encodeObject(object).slice();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { compareBytes, encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -12,14 +12,14 @@ const bytesOf = (minLength: number) =>
   );
 const key = bytesOf(1);
 
-Deno.test("stored key: keys keep their order, and decoding returns the original key", () => {
-  fc.assert(fc.property(key, key, (a, b) => {
+Deno.test("stored key: keys keep their order, and decoding returns the original key", async () => {
+  await fc.assert(fc.property(key, key, (a, b) => {
     assertEquals([readStoredKey(storedKeyOf(a)), clientKeyOf(storedKeyOf(a))], [{ key: a }, a]);
     assertEquals(Math.sign(compareBytes(storedKeyOf(a), storedKeyOf(b))), Math.sign(compareBytes(a, b)));
   }));
 });
 
-Deno.test("stored key: the key of a term belongs to its partition, and no client can name it", () => {
+Deno.test("stored key: the key of a term belongs to its partition, and no client can name it", async () => {
   for (const partition of [0, 1, 255, 256, 1023]) {
     const stored = termKeyOf(partition);
     assertEquals([isTermKey(stored), partitionOf(stored, 1024), readStoredKey(stored)], [
@@ -34,12 +34,12 @@ Deno.test("stored key: the key of a term belongs to its partition, and no client
     63,
     "a faulty peer cannot name a partition that does not exist",
   );
-  fc.assert(fc.property(key, (a) => !isTermKey(storedKeyOf(a))));
+  await fc.assert(fc.property(key, (a) => !isTermKey(storedKeyOf(a))));
 });
 
-Deno.test("stored key: a key has another stored key in each database, but the same partition", () => {
+Deno.test("stored key: a key has another stored key in each database, but the same partition", async () => {
   const database = fc.nat(LIMITS.databases);
-  fc.assert(fc.property(key, key, database, database, (a, b, databaseA, databaseB) => {
+  await fc.assert(fc.property(key, key, database, database, (a, b, databaseA, databaseB) => {
     const stored = storedKeyOf(a, databaseA);
     assertEquals(readStoredKey(stored), { key: a, ...(databaseA > 0 && { database: databaseA }) });
     assertEquals(equalBytes(stored, storedKeyOf(b, databaseB)), equalBytes(a, b) && databaseA === databaseB);

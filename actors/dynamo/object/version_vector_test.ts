@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   assert,
   assertEquals,
@@ -31,8 +31,8 @@ function model(vector: VersionVector): Set<string> {
 
 const name = (dot: Dot) => `${dot.writerId}:${dot.counter}`;
 
-Deno.test("version vector: each operation gives the same result as a set operation on all versions (dots) that the vectors contain", () => {
-  fc.assert(
+Deno.test("version vector: each operation gives the same result as a set operation on all versions (dots) that the vectors contain", async () => {
+  await fc.assert(
     fc.property(vector, vector, dot, (a, b, d) => {
       const [x, y] = [model(a), model(b)];
       assertEquals(model(join(a, b)), x.union(y));
@@ -48,8 +48,8 @@ Deno.test("version vector: each operation gives the same result as a set operati
   );
 });
 
-Deno.test("version vector: results are sorted without duplicates, and if nothing changes, the same array is returned", () => {
-  fc.assert(
+Deno.test("version vector: results are sorted without duplicates, and if nothing changes, the same array is returned", async () => {
+  await fc.assert(
     fc.property(vector, vector, dot, (a, b, d) => {
       for (const result of [a, join(a, b), withDot(a, d)]) {
         for (let i = 1; i < result.length; i++) assert(result[i - 1]!.writerId < result[i]!.writerId);
@@ -61,8 +61,8 @@ Deno.test("version vector: results are sorted without duplicates, and if nothing
   );
 });
 
-Deno.test("version vector: join is commutative, associative and idempotent", () => {
-  fc.assert(fc.property(vector, vector, vector, (a, b, c) => {
+Deno.test("version vector: join is commutative, associative and idempotent", async () => {
+  await fc.assert(fc.property(vector, vector, vector, (a, b, c) => {
     assertEquals(join(a, b), join(b, a));
     assertEquals(join(join(a, b), c), join(a, join(b, c)));
     assertStrictEquals(join(a, a), a);

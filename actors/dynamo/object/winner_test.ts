@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import {
   BLIND,
@@ -165,9 +165,9 @@ function sortedWinner(all: readonly Sibling[]): Sibling | undefined {
   );
 }
 
-Deno.test("winner: it is the one that a sort finds, in any order of the siblings, and is never hidden", () => {
+Deno.test("winner: it is the one that a sort finds, in any order of the siblings, and is never hidden", async () => {
   assertEquals(chooseWinner([]), undefined);
-  fc.assert(
+  await fc.assert(
     fc.property(siblings, (all) => {
       const winner = chooseWinner(all)!;
       assertEquals([sortedWinner(all), chooseWinner(all.toReversed())], [winner, winner]);
@@ -185,11 +185,11 @@ Deno.test("winner: it is the one that a sort finds, in any order of the siblings
   );
 });
 
-Deno.test("winner: pruning changes neither the winner nor the siblings that readers get", () => {
+Deno.test("winner: pruning changes neither the winner nor the siblings that readers get", async () => {
   const seen = (
     all: readonly Sibling[],
   ) => [chooseWinner(all), all.filter((sibling) => !isHidden(sibling, all))];
-  fc.assert(
+  await fc.assert(
     fc.property(siblings.filter((all) => !isDeleted({ siblings: all })), (all) => {
       assertEquals(seen(withoutHistory({ vector: [], siblings: all })!.siblings), seen(all));
     }),

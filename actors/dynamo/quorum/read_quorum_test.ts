@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   assert,
   assertEquals,
@@ -7,6 +7,7 @@ import {
 } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import { checkProperty } from "../../../storage/util/testing/properties.ts";
 import { EMPTY_VECTOR, type VersionVector } from "../object/version_vector.ts";
 import { createVersion, type StoredObject } from "../object/object.ts";
 import { merge } from "../object/merge.ts";
@@ -142,19 +143,19 @@ function repairsWhatIsStale(make: Make) {
   });
 }
 
-Deno.test("read quorum: it counts and merges answers exactly as a simple model does", () => {
-  fc.assert(countsLikeTheModel(real), { numRuns: 3000 });
+Deno.test("read quorum: it counts and merges answers exactly as a simple model does", async () => {
+  await fc.assert(countsLikeTheModel(real), { numRuns: 3000 });
 });
 
-Deno.test("read quorum: it repairs every stale replica that answered, and no other", () => {
-  fc.assert(repairsWhatIsStale(real), { numRuns: 3000 });
+Deno.test("read quorum: it repairs every stale replica that answered, and no other", async () => {
+  await fc.assert(repairsWhatIsStale(real), { numRuns: 3000 });
 });
 
 // --- planted bugs -----------------------------------------------------------------------------------------
 
 /** Whether a planted bug makes the property fail. */
-function found<Ts>(property: fc.IProperty<Ts>): boolean {
-  return fc.check(property, { numRuns: 20_000, endOnFailure: true }).failed;
+async function found<Ts>(property: fc.Property<Ts>): Promise<boolean> {
+  return (await checkProperty(property, { numRuns: 20_000, endOnFailure: true })).failed;
 }
 
 /** The rule of RLDB: a read succeeds only when R replicas have sent identical answers. */
@@ -227,12 +228,13 @@ for (
     "it counts one replica twice": (options) => new CountsOneTwice(options),
   })
 ) {
-  Deno.test(`read quorum: planted bug is detected: ${bug}`, () => assert(found(countsLikeTheModel(make))));
+  Deno.test(`read quorum: planted bug is detected: ${bug}`, async () =>
+    assert(await found(countsLikeTheModel(make))));
 }
 
-Deno.test("read quorum: planted bugs are detected: read repair skips replicas that lost data, or writes to every replica", () => {
+Deno.test("read quorum: planted bugs are detected: read repair skips replicas that lost data, or writes to every replica", async () => {
   const onlyCounted: Make = (options) => new IgnoresIncomplete(options);
-  assert(found(repairsWhatIsStale(onlyCounted)));
+  assert(await found(repairsWhatIsStale(onlyCounted)));
   class SendsToAll extends ReadQuorum {
     override repairs() {
       const merged = this.response();
@@ -240,7 +242,7 @@ Deno.test("read quorum: planted bugs are detected: read repair skips replicas th
       return REPLICAS.map((replica) => ({ replica, object: encodeObject(merged) }));
     }
   }
-  assert(found(repairsWhatIsStale((options) => new SendsToAll(options))));
+  assert(await found(repairsWhatIsStale((options) => new SendsToAll(options))));
 });
 
 // --- examples ---------------------------------------------------------------------------------------------

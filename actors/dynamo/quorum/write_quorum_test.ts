@@ -1,7 +1,8 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
+import { checkProperty } from "../../../storage/util/testing/properties.ts";
 import { EMPTY_VECTOR } from "../object/version_vector.ts";
 import { createVersion } from "../object/object.ts";
 import { encodeObject } from "../object/codec.ts";
@@ -87,17 +88,17 @@ function acknowledgedIsRead(make: Make) {
   });
 }
 
-Deno.test("write quorum: it counts acknowledgements and refusals exactly as a simple model does", () => {
-  fc.assert(countsLikeTheModel(real), { numRuns: 5000 });
+Deno.test("write quorum: it counts acknowledgements and refusals exactly as a simple model does", async () => {
+  await fc.assert(countsLikeTheModel(real), { numRuns: 5000 });
 });
 
-Deno.test("write quorum: reads find every acknowledged write, and never a write that was definitely refused", () => {
-  fc.assert(acknowledgedIsRead(real), { numRuns: 1000 });
+Deno.test("write quorum: reads find every acknowledged write, and never a write that was definitely refused", async () => {
+  await fc.assert(acknowledgedIsRead(real), { numRuns: 1000 });
 });
 
 /** Whether a planted bug makes the property fail. */
-function found<Ts>(property: fc.IProperty<Ts>): boolean {
-  return fc.check(property, { numRuns: 20_000, endOnFailure: true }).failed;
+async function found<Ts>(property: fc.Property<Ts>): Promise<boolean> {
+  return (await checkProperty(property, { numRuns: 20_000, endOnFailure: true })).failed;
 }
 
 class AcknowledgesBeforeW extends WriteQuorum {
@@ -125,18 +126,18 @@ class CountsRefusals extends WriteQuorum {
   }
 }
 
-Deno.test("write quorum: planted bug is detected: a write is acknowledged before W replicas have it", () => {
-  assert(found(countsLikeTheModel((options) => new AcknowledgesBeforeW(options))));
-  assert(found(acknowledgedIsRead((options) => new AcknowledgesBeforeW(options))));
+Deno.test("write quorum: planted bug is detected: a write is acknowledged before W replicas have it", async () => {
+  assert(await found(countsLikeTheModel((options) => new AcknowledgesBeforeW(options))));
+  assert(await found(acknowledgedIsRead((options) => new AcknowledgesBeforeW(options))));
 });
 
-Deno.test("write quorum: planted bug is detected: a write is reported as not done although one replica has it", () => {
-  assert(found(countsLikeTheModel((options) => new SaysDefiniteAtOnce(options))));
-  assert(found(acknowledgedIsRead((options) => new SaysDefiniteAtOnce(options))));
+Deno.test("write quorum: planted bug is detected: a write is reported as not done although one replica has it", async () => {
+  assert(await found(countsLikeTheModel((options) => new SaysDefiniteAtOnce(options))));
+  assert(await found(acknowledgedIsRead((options) => new SaysDefiniteAtOnce(options))));
 });
 
-Deno.test("write quorum: planted bug is detected: a failure with an unknown outcome counts as an acknowledgement", () => {
-  assert(found(countsLikeTheModel((options) => new CountsRefusals(options))));
+Deno.test("write quorum: planted bug is detected: a failure with an unknown outcome counts as an acknowledgement", async () => {
+  assert(await found(countsLikeTheModel((options) => new CountsRefusals(options))));
 });
 
 Deno.test("FAULTS 30: if replicas stay silent, the write times out, and the error says that it may have happened", () => {
@@ -280,32 +281,34 @@ Deno.test("write quorum: a moving partition has two quorums (old and new owners)
   );
 });
 
-Deno.test("write quorum: while a partition moves, W old owners and W new owners must acknowledge a write", () => {
+Deno.test("write quorum: while a partition moves, W old owners and W new owners must acknowledge a write", async () => {
   const names = ["a", "b", "c", "d", "e"];
   const list = fc.uniqueArray(fc.constantFrom(...names), { minLength: 1, maxLength: 4 });
   const answers = fc.array(fc.tuple(fc.constantFrom(...names), fc.boolean()), { maxLength: 8 });
-  fc.assert(fc.property(list, list, fc.integer({ min: 1, max: 3 }), answers, (before, after, w, said) => {
-    const needing = (replicas: string[]) => ({ needed: Math.min(w, replicas.length), replicas });
-    const quorum = new WriteQuorum({ ...needing(before), others: needing(after) });
-    const first = new Map<string, boolean>();
-    for (const [replica, ok] of said) {
-      quorum.add(replica, ok ? { ok } : { ok, code: "unavailable", definite: true });
-      if (!first.has(replica)) first.set(replica, ok);
-    }
-    const count = (replicas: string[], isGood: (ok: boolean | undefined) => boolean) =>
-      replicas.filter((replica) => isGood(first.get(replica))).length;
-    const lists = [before, after].map(needing);
-    assertEquals(
-      quorum.enough(),
-      lists.every((list) => count(list.replicas, (ok) => ok === true) >= list.needed),
-    );
-    assertEquals(
-      quorum.impossible(),
-      lists.some((list) => count(list.replicas, (ok) => ok !== false) < list.needed),
-    );
-    const all = new Set([...before, ...after]);
-    assertEquals(new Set(quorum.silent()), new Set([...all].filter((replica) => !first.has(replica))));
-  }));
+  await fc.assert(
+    fc.property(list, list, fc.integer({ min: 1, max: 3 }), answers, (before, after, w, said) => {
+      const needing = (replicas: string[]) => ({ needed: Math.min(w, replicas.length), replicas });
+      const quorum = new WriteQuorum({ ...needing(before), others: needing(after) });
+      const first = new Map<string, boolean>();
+      for (const [replica, ok] of said) {
+        quorum.add(replica, ok ? { ok } : { ok, code: "unavailable", definite: true });
+        if (!first.has(replica)) first.set(replica, ok);
+      }
+      const count = (replicas: string[], isGood: (ok: boolean | undefined) => boolean) =>
+        replicas.filter((replica) => isGood(first.get(replica))).length;
+      const lists = [before, after].map(needing);
+      assertEquals(
+        quorum.enough(),
+        lists.every((list) => count(list.replicas, (ok) => ok === true) >= list.needed),
+      );
+      assertEquals(
+        quorum.impossible(),
+        lists.some((list) => count(list.replicas, (ok) => ok !== false) < list.needed),
+      );
+      const all = new Set([...before, ...after]);
+      assertEquals(new Set(quorum.silent()), new Set([...all].filter((replica) => !first.has(replica))));
+    }),
+  );
 });
 
 /** A node's first letter names its machine. */

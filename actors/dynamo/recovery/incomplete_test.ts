@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { createRing, type Ring } from "../ring/ring.ts";
-import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { type IncompleteOptions, IncompletePartitions } from "./incomplete.ts";
 
 const ids = ["a0".repeat(16), "b0".repeat(16)];
@@ -37,9 +37,9 @@ function counting(): () => string {
 }
 
 /** Checks with random events that a backfill repairs only the loss for which it began. */
-function repairsNothingElse(newLossId: () => string): void {
+async function repairsNothingElse(newLossId: () => string): Promise<void> {
   const event = fc.constantFrom("begin", "end", "lose", "ring", "start");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(event, { maxLength: 12 }), (events) => {
       let state = incomplete(newLossId);
       let epoch = 1;
@@ -70,12 +70,12 @@ function repairsNothingElse(newLossId: () => string): void {
   ); // only one run in fifteen shows the planted bug below
 }
 
-Deno.test("incomplete partitions: recovery from one data loss does not clear a second, later loss", () => {
-  repairsNothingElse(counting());
+Deno.test("incomplete partitions: recovery from one data loss does not clear a second, later loss", async () => {
+  await repairsNothingElse(counting());
 });
 
-Deno.test("incomplete partitions: planted bug: all data losses share one id, so one recovery clears them all", () => {
-  assertThrows(() => repairsNothingElse(() => "the same"));
+Deno.test("incomplete partitions: planted bug: all data losses share one id, so one recovery clears them all", async () => {
+  await assertRejects(() => repairsNothingElse(() => "the same"));
 });
 
 Deno.test("incomplete partitions: markLost() returns false if it cannot record that the partition has lost data", async () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import type { Damage } from "../../../storage/engine/engine.ts";
 import type { MetadataEntry } from "../../node/node_journal.ts";
@@ -127,7 +127,7 @@ Deno.test("trust in the data directory: a node that does not know the latest tom
   );
 });
 
-Deno.test("trust in the data directory: the state that is saved in the node's journal is read back unchanged", () => {
+Deno.test("trust in the data directory: the state that is saved in the node's journal is read back unchanged", async () => {
   const saved = fc.record<SavedTrust>({
     remembersVotes: fc.boolean(),
     missing: fc.constantFrom("nothing", "last", "any"),
@@ -135,7 +135,7 @@ Deno.test("trust in the data directory: the state that is saved in the node's jo
     outdated: fc.oneof(fc.constant("all" as const), fc.array(fc.nat(65_535))),
     rounds: fc.constantFrom("sure", "new", "doubted"),
   });
-  fc.assert(fc.property(saved, (trust) => assertEquals(read(trustRecord(trust)), { ...trust })));
+  await fc.assert(fc.property(saved, (trust) => assertEquals(read(trustRecord(trust)), { ...trust })));
 });
 
 Deno.test("trust in the data directory: the saved state has the bytes given in FORMAT.md, and unknown bytes mean that the node may have forgotten anything", () => {

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { type Assignment, claim, type ClaimInput } from "./claim.ts";
 import { transfersBetween } from "./plan.ts";
@@ -28,7 +28,7 @@ function inputs(maxPartitions: number, maxMembers: number, maxCopies: number): f
     partitions: fc.integer({ min: 1, max: maxPartitions }),
     n: fc.integer({ min: 1, max: maxCopies }),
     change: fc.integer({ min: -1, max: 1 }),
-    noise: fc.infiniteStream(fc.nat()),
+    noise: fc.iterator(fc.nat(), { minLength: Infinity }),
     kind: fc.constantFrom("none", "claimed", "random"),
   }).map(({ kinds, uniform, zones, gone, fresh, partitions, n, change, noise, kind }) => {
     const flat = kinds.map(([zone, weight]) => [zone % zones, uniform ? 1 : weight] as const);
@@ -38,7 +38,7 @@ function inputs(maxPartitions: number, maxMembers: number, maxCopies: number): f
     const before = all.slice(0, Math.max(1, all.length - fresh));
     const earlier = { members: before, partitions, n: Math.max(1, n + change) };
     const owners = kind === "claimed" ? claim(earlier) : Array.from({ length: partitions }, () => {
-      const shuffled = before.map((_, i) => i).map((i) => [noise.next().value, i] as const);
+      const shuffled = before.map((_, i) => i).map((i) => [noise.next().value!, i] as const);
       return shuffled.sort((a, b) => a[0] - b[0]).slice(0, earlier.n).map(([, i]) => i);
     });
     return { members, partitions, n, previous: { members: before, owners } };
@@ -174,8 +174,8 @@ function fault(input: ClaimInput, owners: readonly (readonly number[])[]): strin
   return unsound(input, owners) ?? (canImprove(input, owners) ? "can be improved" : null);
 }
 
-Deno.test("placement: it spreads partitions as evenly as an exhaustive search, and moves as few copies", () => {
-  fc.assert(
+Deno.test("placement: it spreads partitions as evenly as an exhaustive search, and moves as few copies", async () => {
+  await fc.assert(
     fc.property(inputs(4, 4, 4), (input) => {
       const owners = claim(input);
       assertEquals(unsound(input, owners), null);
@@ -188,13 +188,16 @@ Deno.test("placement: it spreads partitions as evenly as an exhaustive search, a
   );
 });
 
-Deno.test("placement: the result is optimal for up to 256 partitions, 20 members, 5 replicas and 5 zones", () => {
-  fc.assert(fc.property(inputs(40, 12, 5), (input) => assertEquals(fault(input, claim(input)), null)), {
+Deno.test("placement: the result is optimal for up to 256 partitions, 20 members, 5 replicas and 5 zones", async () => {
+  await fc.assert(fc.property(inputs(40, 12, 5), (input) => assertEquals(fault(input, claim(input)), null)), {
     numRuns: 150,
   });
-  fc.assert(fc.property(inputs(256, 20, 5), (input) => assertEquals(fault(input, claim(input)), null)), {
-    numRuns: 25,
-  });
+  await fc.assert(
+    fc.property(inputs(256, 20, 5), (input) => assertEquals(fault(input, claim(input)), null)),
+    {
+      numRuns: 25,
+    },
+  );
 });
 
 Deno.test("placement: after a join, a departure or a new weight, no other assignment is more even or moves fewer partitions", () => {
@@ -210,8 +213,8 @@ Deno.test("placement: after a join, a departure or a new weight, no other assign
   }
 });
 
-Deno.test("placement: with equal weights, members differ by at most one partition if the zones allow it", () => {
-  fc.assert(
+Deno.test("placement: with equal weights, members differ by at most one partition if the zones allow it", async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 256 }),
       fc.integer({ min: 1, max: 20 }),
@@ -226,8 +229,8 @@ Deno.test("placement: with equal weights, members differ by at most one partitio
   );
 });
 
-Deno.test("placement: the same input gives the same owners, whatever the order of the previous owners", () => {
-  fc.assert(fc.property(inputs(64, 12, 5), (input) => {
+Deno.test("placement: the same input gives the same owners, whatever the order of the previous owners", async () => {
+  await fc.assert(fc.property(inputs(64, 12, 5), (input) => {
     const owners = claim(input);
     assertEquals(claim(input), owners);
     const { previous } = input;
@@ -238,16 +241,16 @@ Deno.test("placement: the same input gives the same owners, whatever the order o
   }));
 });
 
-Deno.test("placement: if nothing changes, no partition moves", () => {
-  fc.assert(fc.property(inputs(64, 12, 5), (input) => {
+Deno.test("placement: if nothing changes, no partition moves", async () => {
+  await fc.assert(fc.property(inputs(64, 12, 5), (input) => {
     const owners = claim(input);
     const again = claim({ ...input, previous: { members: input.members, owners } });
     assertEquals(again, owners);
   }));
 });
 
-Deno.test("placement: with k owners, each member is the first owner of a k-th of its partitions, rounded", () => {
-  fc.assert(fc.property(inputs(64, 12, 5), (input) => {
+Deno.test("placement: with k owners, each member is the first owner of a k-th of its partitions, rounded", async () => {
+  await fc.assert(fc.property(inputs(64, 12, 5), (input) => {
     const owners = claim(input);
     for (const member of input.members.keys()) {
       const own = owners.filter((list) => list.includes(member));

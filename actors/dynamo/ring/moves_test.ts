@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import {
@@ -83,11 +83,16 @@ function isTakenWithout(
 
 testWithSubstitutes(
   "ring change: every ring is valid, and read and write quorums of consecutive rings overlap",
-  () => {
-    fc.assert(
+  async () => {
+    await fc.assert(
       fc.property(
         fc.array(
-          fc.tuple(fc.nat(4), fc.nat(), fc.integer({ min: 2, max: 9 }), fc.infiniteStream(fc.nat(7))),
+          fc.tuple(
+            fc.nat(4),
+            fc.nat(),
+            fc.integer({ min: 2, max: 9 }),
+            fc.iterator(fc.nat(7), { minLength: Infinity }),
+          ),
           {
             maxLength: 8,
           },
@@ -108,7 +113,7 @@ testWithSubstitutes(
                 ? giveUp(now, now.members[pick % now.members.length]!.id)
                 : nextRing(
                   now,
-                  reports(now, (node) => !isGone(now, node) && (ends > 50 || chances.next().value > 2)),
+                  reports(now, (node) => !isGone(now, node) && (ends > 50 || chances.next().value! > 2)),
                 ) ?? (ends > 60 ? cancelled(now) : null);
               if (stepped === null) continue;
               assertEquals(checkRing(stepped), null);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import {
@@ -129,7 +129,7 @@ Deno.test("FAULTS 56: votes on invalid rings and on rings of other clusters are 
   );
 });
 
-Deno.test("FAULTS 41: a stored vote that was cut short is refused, and damaged bytes cause no crash", () => {
+Deno.test("FAULTS 41: a stored vote that was cut short is refused, and damaged bytes cause no crash", async () => {
   const acceptor: Acceptor = {
     ring: RING,
     promised: ballot(2),
@@ -139,7 +139,7 @@ Deno.test("FAULTS 41: a stored vote that was cut short is refused, and damaged b
   const bytes = encodeAcceptor(acceptor);
   assertEquals(decodeAcceptor(bytes), { ok: true, acceptor });
   for (let cut = 0; cut < bytes.length; cut++) assert(!decodeAcceptor(bytes.subarray(0, cut)).ok);
-  fc.assert(fc.property(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), (at, mask) => {
+  await fc.assert(fc.property(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), (at, mask) => {
     const flipped = bytes.slice();
     flipped[at]! ^= mask;
     decodeAcceptor(flipped);

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { cancelChange, nextRing } from "./moves.ts";
 import { type MembershipChange, plan } from "./plan.ts";
@@ -30,8 +30,8 @@ function code(ring: Ring, change: MembershipChange): string {
   return planned.ok ? "ok" : planned.code;
 }
 
-Deno.test("ring change: any sequence of changes gives valid rings, and every new owner has a copy or gets one", () => {
-  fc.assert(
+Deno.test("ring change: any sequence of changes gives valid rings, and every new owner has a copy or gets one", async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(3), fc.nat(), fc.integer({ min: 2, max: 30 })), { maxLength: 25 }),
       (steps) => {

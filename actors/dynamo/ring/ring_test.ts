@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
@@ -56,8 +56,8 @@ const rings: fc.Arbitrary<Ring> = fc.record({
   change: null,
 }));
 
-Deno.test("ring: partitions are ranges of slots, and each key belongs to one of them", () => {
-  fc.assert(
+Deno.test("ring: partitions are ranges of slots, and each key belongs to one of them", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array(), fc.integer({ min: 1, max: 16384 }), (key, partitions) => {
       const partition = partitionOf(storedKeyOf(key), partitions);
       const { first, last } = slotsOf(partition, partitions);
@@ -67,8 +67,8 @@ Deno.test("ring: partitions are ranges of slots, and each key belongs to one of 
   );
 });
 
-Deno.test("ring: the preference list contains the owners, and is the same array every time", () => {
-  fc.assert(fc.property(rings, fc.nat(), (ring, pick) => {
+Deno.test("ring: the preference list contains the owners, and is the same array every time", async () => {
+  await fc.assert(fc.property(rings, fc.nat(), (ring, pick) => {
     const partition = pick % ring.partitions;
     const list = preferenceList(ring, partition);
     assertEquals(list, ring.owners[partition]!.map((index) => ring.members[index]!));
@@ -134,8 +134,8 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
   assertThrows(() => createRing({ ...sound, n: 99, member: member(1) }), RangeError, "replication factor 99");
 });
 
-Deno.test("ring codec: decoding restores an encoded ring, and different rings have different digests", () => {
-  fc.assert(fc.property(rings, (ring) => {
+Deno.test("ring codec: decoding restores an encoded ring, and different rings have different digests", async () => {
+  await fc.assert(fc.property(rings, (ring) => {
     const bytes = encodeRing(ring);
     const decoded = decodeRing(bytes);
     assert(decoded.ok);
@@ -149,8 +149,8 @@ Deno.test("ring codec: decoding restores an encoded ring, and different rings ha
   }));
 });
 
-Deno.test("FAULTS 41, 56: a damaged encoded ring is refused; if its checksum was recomputed, it is refused or decodes to a valid ring", () => {
-  fc.assert(fc.property(rings, fc.nat(), fc.integer({ min: 1, max: 255 }), (ring, where, mask) => {
+Deno.test("FAULTS 41, 56: a damaged encoded ring is refused; if its checksum was recomputed, it is refused or decodes to a valid ring", async () => {
+  await fc.assert(fc.property(rings, fc.nat(), fc.integer({ min: 1, max: 255 }), (ring, where, mask) => {
     const bytes = encodeRing(ring);
     const at = where % bytes.length;
     const flipped = bytes.slice();

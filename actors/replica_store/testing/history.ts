@@ -6,7 +6,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { EMPTY_VECTOR, type VersionVector } from "../../dynamo/object/version_vector.ts";
 import { clockOf } from "../../dynamo/object/testing/objects.ts";

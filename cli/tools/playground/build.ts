@@ -34,13 +34,13 @@ const forBrowsers: esbuild.Plugin = {
   setup(build) {
     const findPackage = (name: string) => ({ path: fileURLToPath(import.meta.resolve(name)) });
     build.onResolve({ filter: /./ }, ({ path, kind, with: { type } }) => {
-      if (type === "text" || /^(node:|lua\/|@exodus\/|@peculiar\/|@logtape\/)/.test(path)) {
+      if (type === "text" || /^(node:|lua\/|@exodus\/|@peculiar\/|reflect-metadata$|@logtape\/)/.test(path)) {
         return { path, namespace: "shim" };
       }
       if (path.endsWith("/preact.js")) return findPackage("htm/preact/standalone");
       // Always bundle the npm copy of the standard library. A release imports it from JSR, whose modules are not local
       // files.
-      if (path.startsWith("@std/")) return findPackage(`deno-std/${path.slice(5).replaceAll("-", "_")}.js`);
+      if (path.startsWith("@std/")) return findPackage(`deno-std/${path.slice(5)}.js`);
       return kind === "entry-point" || path.startsWith(".") ? undefined : findPackage(path);
     });
     // Wrap each shim as CommonJS, so that importing a name that the shim lacks is not a build error.

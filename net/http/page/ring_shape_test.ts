@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { anglesOf, arcsOf, bandOf, bandPath, copiesOf, placeOf, zonesOf } from "./ring_shape.js";
 
@@ -11,8 +11,8 @@ const rings = fc.integer({ min: 1, max: 30 }).chain((count) => {
   return fc.array(owners, { minLength: 1, maxLength: 64 }).map((owners) => ({ members, owners }));
 });
 
-Deno.test("dashboard: the arcs of the members fill the circle, and each partition lies within the arc of its first owner", () => {
-  fc.assert(fc.property(rings, (ring) => {
+Deno.test("dashboard: the arcs of the members fill the circle, and each partition lies within the arc of its first owner", async () => {
+  await fc.assert(fc.property(rings, (ring) => {
     const arcs = arcsOf(ring);
     let at = 0;
     for (const { from, to } of arcs) {

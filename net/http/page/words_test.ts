@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { percentDecode } from "../parameters.ts";
 import { duration, keyOf, keyPath, keyText, number, segmentsOf, sentence, size, valueText } from "./words.js";
@@ -27,10 +27,10 @@ Deno.test("dashboard: in a key that is not plain text, every invisible byte is s
   ]);
 });
 
-Deno.test("dashboard: if the text that is shown for a key is typed as input, it gives the same key, byte for byte", () => {
+Deno.test("dashboard: if the text that is shown for a key is typed as input, it gives the same key, byte for byte", async () => {
   const character = fc.oneof(fc.nat(0x2fff), fc.nat(0x10ffff)).map((code) => String.fromCodePoint(code));
   const segments = fc.oneof(fc.uint8Array({ maxLength: 6 }), character.map(encode));
-  fc.assert(fc.property(fc.array(segments, { maxLength: 12 }), (parts) => {
+  await fc.assert(fc.property(fc.array(segments, { maxLength: 12 }), (parts) => {
     const key = Uint8Array.from(parts.flatMap((part) => [...part]));
     const text = keyText(key);
     assertEquals(keyOf(text), key);

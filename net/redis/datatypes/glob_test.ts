@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { matches, prefixOf } from "./glob.ts";
@@ -28,10 +28,10 @@ Deno.test("patterns match keys as in Redis", () => {
   }
 });
 
-Deno.test("patterns match the same keys as the regular expression that they stand for", () => {
+Deno.test("patterns match the same keys as the regular expression that they stand for", async () => {
   const text = fc.string({ unit: fc.constantFrom("a", "b"), maxLength: 8 });
   const pattern = fc.array(fc.constantFrom("a", "b", "?", "*", "[ab]", "[^a]"), { maxLength: 8 });
-  fc.assert(
+  await fc.assert(
     fc.property(pattern, text, (parts, key) => {
       const model = parts.join("").replaceAll("?", ".").replaceAll("*", ".*");
       assertEquals(does(parts.join(""), key), new RegExp(`^${model}$`).test(key));

@@ -94,6 +94,13 @@ Deno.test("a script leaves nothing behind for the next one, however it ends", ch
 Deno.test("the work of the host counts as work of the script", checkHostWorkIsCounted);
 Deno.test("a script cannot catch the error for a second key", checkAbortsCannotBeCaught);
 
+Deno.test("copying memory costs work in proportion to its size", () => {
+  const enough = { workLeft: 450_000 }; // for the growth of the heap, but not for the large copies
+  const copies = (bytes: number) =>
+    evaluate(`local s = ('x'):rep(${bytes}) for i = 1, 300 do local t = s .. i end return 1`, enough);
+  assertEquals([copies(100), copies(30_000)], [":1\r\n", TOO_LONG]);
+});
+
 Deno.test("the limit on work ends loops around pcall, loops in C code, and huge results", () => {
   const doubled = "local t = {} for i = 1, 60 do t = {t, t} end";
   const endless = [

@@ -35,8 +35,8 @@ type CFunction =
   | `lua_to${"boolean" | "cfunction" | "lstring" | "number"}`
   | `luaL_${"checklstring" | "checknumber" | "checkstack" | "loadbuffer" | "newstate" | "where" | "argerror"}`
   | `luaopen_${"base" | "debug" | "math" | "string" | "table"}`
-  | `stack${"Save" | "Restore"}`
-  | `emscripten_stack_${"init" | "get_base" | "get_end"}`
+  | `emscripten_stack_${"init" | "get_base" | "get_end" | "get_current"}`
+  | "_emscripten_stack_restore"
   | "__wasm_call_ctors"
   | "setThrew"
   | "malloc"
@@ -177,10 +177,6 @@ export class LuaMachine {
         this.burn(LONG_JUMP_FUEL);
         throw LONG_JUMP;
       },
-      emscripten_memcpy_js: (to, from, count) => {
-        this.burn(HOST_CALL_FUEL + (count >>> 0) / 16);
-        this.memory.copyWithin(to, from, from + count);
-      },
       emscripten_resize_heap: (sizeBytes) => this.#grow(sizeBytes >>> 0),
       environ_sizes_get: () => 0,
       environ_get: () => 0,
@@ -202,18 +198,18 @@ export class LuaMachine {
   #rewind(): void {
     this.c.fuel.value = 2 ** 31 - 1;
     this.c.emscripten_stack_init();
-    this.c.stackRestore(this.c.emscripten_stack_get_base());
+    this.c._emscripten_stack_restore(this.c.emscripten_stack_get_base());
   }
 
   /** Runs every protected call in Lua. Only Lua's own errors are caught, so no script can catch `StepAborted`. */
   #callProtected(pointer: number, first: number, second: number): void {
     this.burn(3 * HOST_CALL_FUEL);
-    const top = this.c.stackSave();
+    const top = this.c.emscripten_stack_get_current();
     try {
       this.callPointer(pointer, first, second);
     } catch (error) {
       if (error !== LONG_JUMP) throw error;
-      this.c.stackRestore(top);
+      this.c._emscripten_stack_restore(top);
       this.c.setThrew(1, 0);
     }
   }

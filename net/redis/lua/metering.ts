@@ -9,7 +9,8 @@
  *
  * The idea: count one level lower. WebAssembly can repeat code only by a loop or a call. So each loop and each function
  * of the interpreter first takes one unit from the global `fuel`, and traps if none is left. Lua cannot catch a trap.
- * The count does not depend on the machine, so a simulated run repeats exactly.
+ * An instruction that copies or fills memory takes one unit per 16 bytes. The count does not depend on the machine, so
+ * a simulated run repeats exactly.
  *
  * The format of the binary: https://webassembly.github.io/spec/core/binary/
  */
@@ -20,12 +21,14 @@ import { concatBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";
 const HEADER_BYTES = 8;
 const SECTION = { memory: 5, global: 6, export: 7, code: 10 };
 const LOOP = 0x03, BRANCH_TABLE = 0x0e, MEMORY_SIZE = 0x3f, INT32 = 0x41, FLOAT32 = 0x43, FLOAT64 = 0x44;
+/** After this prefix, an integer selects a conversion of numbers (0 to 7), or an instruction for bulk memory. */
+const EXTENDED = 0xfc, LAST_CONVERSION = 7, MEMORY_COPY = 10, MEMORY_FILL = 11;
 /** A mutable 32-bit integer that begins at 0. */
-const FUEL_GLOBAL = [0x7f, 1, 0x41, 0, 0x0b];
+const NEW_GLOBAL = [0x7f, 1, 0x41, 0, 0x0b];
 
 /**
  * Returns a binary that exports the global `fuel`, and whose memory has `pages` pages of 64 KiB. The given binary
- * must import no globals, and use only the instructions of WebAssembly 1.0, of which none copies or fills memory.
+ * must import no globals, and use only instructions that `prepareBody` knows.
  *
  * In the new binary, `memory.size` always returns 0. So its allocator asks the host whenever the heap grows.
  */
@@ -39,7 +42,7 @@ export function addMetering(binary: Uint8Array, pages: number): Uint8Array<Array
     if (id === SECTION.memory) content = Uint8Array.of(1, 0, ...leb128(pages));
     else if (id === SECTION.global) {
       fuel = new Cursor(content).integer();
-      content = withEntry(content, FUEL_GLOBAL);
+      content = withEntry(withEntry(content, NEW_GLOBAL), NEW_GLOBAL); // the fuel, and the size of a copy
     } else if (id === SECTION.export) content = withEntry(content, [4, ...encodeUtf8("fuel"), 3, fuel]);
     else if (id === SECTION.code) content = meterFunctions(content, fuel);
     parts.push(Uint8Array.of(id), leb128(content.length), content);
@@ -52,43 +55,63 @@ function withEntry(section: Uint8Array, entry: readonly number[]): Uint8Array {
   return concatBytes(leb128(input.integer() + 1), section.subarray(input.at), Uint8Array.from(entry));
 }
 
+type Toll = "step" | "bytes";
+
 function meterFunctions(section: Uint8Array, fuel: number): Uint8Array {
-  const decrement = [0x23, fuel, 0x41, 1, 0x6b, 0x24, fuel]; // fuel = fuel - 1
+  const size = fuel + 1;
   const check = [0x23, fuel, 0x41, 0, 0x48, 0x04, 0x40, 0x00, 0x0b]; // if (fuel < 0) trap
-  const toll = Uint8Array.from([...decrement, ...check]);
+  const pay = (...amount: number[]) => [0x23, fuel, ...amount, 0x6b, 0x24, fuel, ...check]; // fuel -= amount
+  const tolls: Record<Toll, Uint8Array> = {
+    step: Uint8Array.from(pay(0x41, 1)),
+    // Pop the size, pay size >>> 4, and push the size again.
+    bytes: Uint8Array.of(0x24, size, ...pay(0x23, size, 0x41, 4, 0x76), 0x23, size),
+  };
   const input = new Cursor(section);
   const output = new ByteWriter();
   output.bytes(leb128(input.integer()));
   while (!input.isAtEnd) {
     const body = new Uint8Array(input.take(input.integer()));
     const places = prepareBody(body);
-    output.bytes(leb128(body.length + places.length * toll.length));
-    places.forEach((place, index) => {
-      output.bytes(body.subarray(places[index - 1] ?? 0, place));
-      output.bytes(toll);
-    });
-    output.bytes(body.subarray(places.at(-1)));
+    output.bytes(leb128(places.reduce((sum, [, toll]) => sum + tolls[toll].length, body.length)));
+    let copied = 0;
+    for (const [place, toll] of places) {
+      output.bytes(body.subarray(copied, place));
+      output.bytes(tolls[toll]);
+      copied = place;
+    }
+    output.bytes(body.subarray(copied));
   }
   return output.result;
 }
 
 /**
  * Rewrites `memory.size` to the constant 0 in a function body. Returns the offsets at which to insert fuel checks: the
- * first instruction of the function, and that of each loop.
+ * first instruction of the function, that of each loop, and each instruction that copies or fills memory.
  */
-function prepareBody(body: Uint8Array): number[] {
+function prepareBody(body: Uint8Array): [at: number, toll: Toll][] {
   const input = new Cursor(body);
   input.skipIntegers(2 * input.integer()); // the local variables
-  const places = [input.at];
+  const places: [number, Toll][] = [[input.at, "step"]];
   while (!input.isAtEnd) {
-    const opcode = body[input.at++]!;
-    if (opcode === MEMORY_SIZE) body[input.at - 1] = INT32;
+    const at = input.at++;
+    const opcode = body[at]!;
+    if (opcode === MEMORY_SIZE) body[at] = INT32;
     if (opcode === BRANCH_TABLE) input.skipIntegers(input.integer() + 1);
     else if (opcode === FLOAT32 || opcode === FLOAT64) input.at += opcode === FLOAT32 ? 4 : 8;
-    else input.skipIntegers(operandCountOf(opcode));
-    if (opcode === LOOP) places.push(input.at);
+    else if (opcode === EXTENDED) {
+      const kind = input.integer();
+      if (kind <= LAST_CONVERSION) continue;
+      if (kind !== MEMORY_COPY && kind !== MEMORY_FILL) throw unknownOpcode(`${opcode} ${kind}`);
+      input.skipIntegers(kind === MEMORY_COPY ? 2 : 1);
+      places.push([at, "bytes"]);
+    } else input.skipIntegers(operandCountOf(opcode));
+    if (opcode === LOOP) places.push([input.at, "step"]);
   }
   return places;
+}
+
+function unknownOpcode(opcode: number | string): Error {
+  return new Error(`the binary has the unknown opcode ${opcode}`);
 }
 
 /** Returns how many integers follow an opcode. */
@@ -98,7 +121,7 @@ function operandCountOf(opcode: number): number {
   if (isIn(0x02, 0x04) || isIn(0x0c, 0x0d) || opcode === 0x10) return 1; // blocks, branches and calls
   if (isIn(0x20, 0x24) || isIn(0x3f, 0x42)) return 1; // variables, the size of the memory, and constants
   if (isIn(0x45, 0xc4) || [0x00, 0x01, 0x05, 0x0b, 0x0f, 0x1a, 0x1b].includes(opcode)) return 0;
-  throw new Error(`the binary has the unknown opcode ${opcode}`);
+  throw unknownOpcode(opcode);
 }
 
 function leb128(value: number): Uint8Array {

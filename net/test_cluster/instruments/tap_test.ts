@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertNotEquals } from "../../../storage/util/testing/assert.ts";
@@ -192,13 +192,13 @@ Deno.test("planted bug: the traffic decoder lacks one message type; the test det
   }
 });
 
-Deno.test("the traffic decoder recognises lost and repeated messages, however the bytes are split", () => {
+Deno.test("the traffic decoder recognises lost and repeated messages, however the bytes are split", async () => {
   const frames = [key, encodeUtf8("key2"), encodeUtf8("key3")].map((bytes) =>
     frameOf(GET, { key: bytes, r: 0 })
   );
   const stream = concatBytes(...frames);
   const cut = fc.uniqueArray(fc.integer({ min: 1, max: stream.length - 1 }), { maxLength: 9 });
-  fc.assert(fc.property(cut, fc.nat(9), (places, lost) => {
+  await fc.assert(fc.property(cut, fc.nat(9), (places, lost) => {
     const at = [0, ...places.sort((a, b) => a - b), stream.length];
     const units = at.slice(1).map((end, index) => {
       const single = unit("c>n", stream.subarray(at[index], end), index === lost ? "lost" : "unit");

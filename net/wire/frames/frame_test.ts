@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, equalBytes, u32At } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
@@ -61,11 +61,11 @@ function decode(stream: Uint8Array, size: () => number, reader = new FrameReader
   return contents;
 }
 
-Deno.test("the reader returns frames as they were written, however the stream is split", () => {
-  fc.assert(
+Deno.test("the reader returns frames as they were written, however the stream is split", async () => {
+  await fc.assert(
     fc.property(
       fc.array(content, { maxLength: 20 }),
-      fc.infiniteStream(fc.nat(70_000)),
+      fc.iterator(fc.nat(70_000), { minLength: Infinity }),
       (contents, sizes) => {
         assertEquals(decode(encode(contents), () => sizes.next().value! + 1), contents);
       },
@@ -166,9 +166,9 @@ Deno.test("a frame whose request number is over 2^53 - 1 is refused, and the num
   assertEquals(assertThrows(() => decode(stream, () => 100), WireError).code, "bad-body");
 });
 
-Deno.test("a frame over the size limit is removed from the output, and the other frames stay intact", () => {
+Deno.test("a frame over the size limit is removed from the output, and the other frames stay intact", async () => {
   const large = fc.constantFrom(100, LARGE_BYTES - 1, LARGE_BYTES, LIMIT, LIMIT + LARGE_BYTES);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(3), large, large), { maxLength: 12 }), (frames) => {
       const writer = new FrameWriter(LIMIT);
       const kept: Content[] = [];
@@ -271,14 +271,18 @@ const sized = (size: number, number = 7): Content => ({
   body: Uint8Array.from({ length: size }, (_, i) => i * 7),
 });
 
-Deno.test("a message of several frames is read whole, however the stream is split", () => {
+Deno.test("a message of several frames is read whole, however the stream is split", async () => {
   const some = fc.tuple(content, fc.integer({ min: 0, max: MESSAGE - 51 })).map(([each, size]) => {
     return { ...each, body: sized(size).body };
   });
-  fc.assert(
-    fc.property(fc.array(some, { maxLength: 8 }), fc.infiniteStream(fc.nat(700)), (contents, sizes) => {
-      assertEquals(throughSmallFrames(contents, () => sizes.next().value! + 1), contents);
-    }),
+  await fc.assert(
+    fc.property(
+      fc.array(some, { maxLength: 8 }),
+      fc.iterator(fc.nat(700), { minLength: Infinity }),
+      (contents, sizes) => {
+        assertEquals(throughSmallFrames(contents, () => sizes.next().value! + 1), contents);
+      },
+    ),
     { numRuns: 200 },
   );
   for (let size = FRAME - 34; size < 2 * FRAME; size++) { // all sizes near the limits of one and two frames

@@ -1,12 +1,12 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { DiallingEnd, fromWire, ListeningEnd } from "./sent_at.ts";
 
-Deno.test("a node estimates a request's send time to within 203 ms, whatever the offset of the client's clock", () => {
+Deno.test("a node estimates a request's send time to within 203 ms, whatever the offset of the client's clock", async () => {
   const clock = fc.double({ min: 0, max: 2 ** 33, noNaN: true });
   const delay = fc.integer({ min: 0, max: 100 });
   const delays = fc.array(delay, { minLength: 1, maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       clock,
       clock,
@@ -50,7 +50,7 @@ Deno.test("after a client's clock has stood still, the node overestimates the ag
   assertEquals(node.sentAt(client.stamp(30), 60_030), 60_030);
 });
 
-Deno.test("a lease never ends later at the node than at its sender, whatever the drift and the delays are", () => {
+Deno.test("a lease never ends later at the node than at its sender, whatever the drift and the delays are", async () => {
   const clock = fc.double({ min: 0, max: 2 ** 33, noNaN: true });
   const span = (max: number) => fc.double({ min: 0, max, noNaN: true });
   const frames = fc.array(fc.tuple(fc.oneof(span(10), span(10 ** 7)), span(5_000)), {
@@ -58,7 +58,7 @@ Deno.test("a lease never ends later at the node than at its sender, whatever the
     maxLength: 20,
   });
   const rate = fc.double({ min: 0.999, max: 1.001, noNaN: true });
-  fc.assert(
+  await fc.assert(
     fc.property(
       clock,
       clock,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   type Connection,
   type Disk,
@@ -305,9 +305,9 @@ function onModel(files: Map<string, number[]>, step: Step): string {
   return "ok";
 }
 
-conforms("disk: files behave like a map of byte arrays", ({ environment: { disk }, root }) => {
+conforms("disk: files behave like a map of byte arrays", async ({ environment: { disk }, root }) => {
   let run = 0;
-  fc.assert(fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
+  await fc.assert(fc.property(fc.array(step, { maxLength: 30 }), (steps) => {
     const directory = `${root}/${run++}`;
     disk.makeDirectory(directory);
     const model = new Map<string, number[]>();

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { type Disk, DiskError, type DiskFile } from "../environment.ts";
 import {
   assert,
@@ -97,8 +97,8 @@ function drive(file: Subject, step: Step, random: SimulatedRandom): void {
 }
 
 /** Check that a crash leaves only contents that the model allows. */
-function crashLeavesWhatItMay(make: () => Subject): void {
-  fc.assert(
+async function crashLeavesWhatItMay(make: () => Subject): Promise<void> {
+  await fc.assert(
     fc.property(steps, seed, (steps, seed) => {
       const random = new SimulatedRandom(String(seed));
       const [file, possible] = [make(), new Possible()];
@@ -115,11 +115,11 @@ function crashLeavesWhatItMay(make: () => Subject): void {
   );
 }
 
-Deno.test("simulated file: a crash keeps the synced bytes, and does not invent or move bytes", () => {
-  crashLeavesWhatItMay(() => new SimulatedFile());
+Deno.test("simulated file: a crash keeps the synced bytes, and does not invent or move bytes", async () => {
+  await crashLeavesWhatItMay(() => new SimulatedFile());
 });
 
-Deno.test("simulated file: planted bugs: bytes are lost, invented or moved; the test detects each", () => {
+Deno.test("simulated file: planted bugs: bytes are lost, invented or moved; the test detects each", async () => {
   class Losing extends SimulatedFile {
     override synced(): void {}
   }
@@ -137,7 +137,12 @@ Deno.test("simulated file: planted bugs: bytes are lost, invented or moved; the 
     }
   }
   for (const Planted of [Losing, Inventing, Misplacing]) {
-    assertThrows(() => crashLeavesWhatItMay(() => new Planted()), Error, "Property failed", Planted.name);
+    await assertRejects(
+      () => crashLeavesWhatItMay(() => new Planted()),
+      Error,
+      "Property failed",
+      Planted.name,
+    );
   }
 });
 
@@ -177,9 +182,9 @@ Deno.test("simulated file: planted bug: a crash keeps all unsynced writes; the t
   assertNotEquals([...fates(() => new Keeping())].sort(), ALL_FATES);
 });
 
-Deno.test("simulated directories: after a crash, a directory is as it was at some moment since its last sync", () => {
+Deno.test("simulated directories: after a crash, a directory is as it was at some moment since its last sync", async () => {
   const action = fc.tuple(fc.constantFrom("set", "delete", "rename", "sync"), fc.nat(5), fc.nat(5));
-  fc.assert(fc.property(fc.array(action, { maxLength: 15 }), seed, (actions, seed) => {
+  await fc.assert(fc.property(fc.array(action, { maxLength: 15 }), seed, (actions, seed) => {
     const names = new Namespace();
     for (const directory of ["d", "e"]) names.set(directory, "directory");
     names.synced("", names.syncPoint());

@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import type { Connection, Environment, Listener } from "../environment.ts";
 import { NetworkError } from "../environment.ts";
 import {
@@ -94,7 +94,7 @@ async function heardUnder(faults: Partial<LinkFaults>, seed = 1): Promise<number
 Deno.test("simulated network: the reader gets exactly the written bytes, for any sizes of the writes", async () => {
   const writes = fc.array(fc.uint8Array({ maxLength: 50 }), { maxLength: 20 });
   await fc.assert(
-    fc.asyncProperty(writes, fc.nat(), fc.integer({ min: 1, max: 20 }), async (writes, seed, size) => {
+    fc.property(writes, fc.nat(), fc.integer({ min: 1, max: 20 }), async (writes, seed, size) => {
       const { simulation, connection, other } = await Pair.make(seed);
       Object.assign(simulation.network.faults, { slowRate: 0.3, slowMs: 100 });
       for (const bytes of writes) await connection.write(bytes);

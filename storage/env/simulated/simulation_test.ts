@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import {
   assert,
   assertEquals,
@@ -80,7 +80,7 @@ Deno.test("simulation: planted bug: the code uses real random numbers, and the t
 
 Deno.test("simulation: timers fire in order of time, and those with equal times in order of creation", async () => {
   const delays = fc.array(fc.tuple(fc.integer({ min: 0, max: 5 }), fc.boolean()), { maxLength: 60 });
-  await fc.assert(fc.asyncProperty(delays, async (timers) => {
+  await fc.assert(fc.property(delays, async (timers) => {
     const simulation = new Simulation({ seed: 1 });
     const { clock } = simulation.environment("n1");
     const fired: number[] = [];

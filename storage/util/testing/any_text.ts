@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 
 /** Half of the characters are ASCII, the others any that Unicode has. */
 const character = fc.oneof(fc.nat(0x7f), fc.nat(0x10ffff - 0x800))

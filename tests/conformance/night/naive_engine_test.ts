@@ -1,4 +1,4 @@
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { CONTRACT } from "../../../storage/testing/contract.ts";
 import { FAULTS } from "../../../storage/testing/faults.ts";
@@ -6,6 +6,7 @@ import { type EngineBug, naiveEngine } from "../../../storage/testing/naive_engi
 import { anyOperation } from "../../../storage/testing/operation.ts";
 import { histories } from "../../../storage/testing/histories.ts";
 import { simulatedWorld } from "../../../storage/testing/worlds.ts";
+import { checkProperty } from "../../../storage/util/testing/properties.ts";
 import { testOnSimulatedDisks } from "../suite.ts";
 
 testOnSimulatedDisks(naiveEngine("none"));
@@ -65,7 +66,7 @@ for (
 ) {
   Deno.test(`a failing random test of an engine that ${bug} is reduced to at most ${FEW} steps`, async () => {
     const every = histories(naiveEngine(bug), simulatedWorld, anyOperation);
-    const { counterexample } = await fc.check(every, { seed: 1, numRuns: 300 });
+    const { counterexample } = await checkProperty(every, { seed: 1, numRuns: 300 });
     assert(counterexample, "no random test has failed");
     const [, operations] = counterexample;
     assert(operations.length <= FEW, JSON.stringify(operations));

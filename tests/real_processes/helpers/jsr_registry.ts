@@ -39,9 +39,9 @@ export class StandInRegistry implements AsyncDisposable {
     );
     const modules = [...std.keys()].filter((path) => path.endsWith(".js"));
     for (const [folder, paths] of Map.groupBy(modules, (path) => path.split("/")[1]!)) {
-      const nameOf = (path: string) => path.replace(/^\/\w+|(\/mod)?\.js$/g, "").replaceAll("_", "-");
+      const nameOf = (path: string) => path.replace(/^\/[\w-]+|(\/mod)?\.js$/g, "");
       const exports = Object.fromEntries(paths.map((path) => [`.${nameOf(path)}`, `.${path}`]));
-      this.#add({ name: `@std/${folder.replaceAll("_", "-")}`, version: "1.0.0", exports }, std);
+      this.#add({ name: `@std/${folder}`, version: "1.0.0", exports }, std);
     }
     // In a release, the lock file has the checksums of the real `@std`. `deno publish` ignores `--no-lock`.
     const manifest = { ...JSON.parse(withJsrStd(JSON.stringify(denoJson))), lock: false };

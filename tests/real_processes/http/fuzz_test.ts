@@ -6,7 +6,7 @@
  * `HTTP_FUZZ_RUNS=100000 deno task test tests/real_processes/http/fuzz_test.ts`
  */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { concatBytes, decodeUtf8, encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { connectWithTls, openSecuredPort } from "../helpers/secured_http.ts";
@@ -148,7 +148,7 @@ Deno.test("HTTP: requests are read correctly, however their bytes are split", as
   using http = await openPort();
   const requests = fc.array(anyRequest, { minLength: 1, maxLength: 4 });
   await fc.assert(
-    fc.asyncProperty(requests, fc.array(fc.nat()), async (requests, cuts) => {
+    fc.property(requests, fc.array(fc.nat()), async (requests, cuts) => {
       const answers = await exchange(http.port, concatBytes(...requests.map(bytesOf)), requests.length, cuts);
       const wanted = requests.map(({ method, target, body }) => `${method} ${target} ${toHex(body)}`);
       assertEquals(http.seen.splice(0), wanted);
@@ -207,7 +207,7 @@ Deno.test("HTTP: damaged requests get complete answers, and the next client is s
   using http = await openPort();
   const damages = fc.array(anyDamage, { minLength: 1, maxLength: 4 });
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(anyRequest, { minLength: 1, maxLength: 3 }),
       damages,
       async (requests, damages) => {

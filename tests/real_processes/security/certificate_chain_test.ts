@@ -1,7 +1,7 @@
 /** Tests chains of certificates as operators assemble them, with a real TLS client that trusts only the root. */
 
 import { createPrivateKey } from "node:crypto";
-import * as x509 from "@peculiar/x509";
+import * as x509 from "../../../net/sockets/x509.ts";
 import { type Signed, signedBy } from "../../../cli/common/certificates.ts";
 import { Node } from "../../../net/server/node.ts";
 import { assertRejects } from "../../../storage/util/testing/assert.ts";

@@ -95,7 +95,7 @@ Deno.test("the compiled program does not load a package that was planted above i
     if (Deno.args[0] === "confined") await confinePackages(new URL("./", import.meta.url));
     await import("./debug.cjs");
     await import("ioredis");
-    await import("@peculiar/x509");`,
+    await import("${new URL("net/sockets/x509.ts", ROOT)}");`,
   );
   const run = (mode: string) =>
     outputOf(scratch.path, Deno.execPath(), ...denoRun(`${scratch.path}/program/main.js`), mode);

@@ -6,6 +6,7 @@
 
 import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { checkProperty } from "../../../storage/util/testing/properties.ts";
 import { check, lateRetries } from "./checkers.ts";
 import { type Apply, applyWrite, play, type ScriptedCall, type Temper } from "./testing/single_copy.ts";
 
@@ -36,8 +37,8 @@ const TEMPERS: Readonly<Record<string, Temper>> = {
 };
 
 for (const [name, temper] of Object.entries(TEMPERS)) {
-  Deno.test(`the checkers find no error in a correct store with a single copy: ${name}`, () => {
-    fc.assert(fc.property(scripts, (script) => assertEquals(check(play(script, temper)), [])), {
+  Deno.test(`the checkers find no error in a correct store with a single copy: ${name}`, async () => {
+    await fc.assert(fc.property(scripts, (script) => assertEquals(check(play(script, temper)), [])), {
       numRuns: RUNS,
     });
   });
@@ -65,9 +66,9 @@ Deno.test("if a retry creates a second version of a write, the checkers accept a
   assertEquals(check(history), []);
 });
 
-Deno.test("lateRetries() finds random histories in which a retry brings back an overwritten value", () => {
+Deno.test("lateRetries() finds random histories in which a retry brings back an overwritten value", async () => {
   const isCalm = (script: ScriptedCall[]) => lateRetries(play(script, TEMPERS["overlapping quorums"]!)) === 0;
-  assert(fc.check(fc.property(scripts, isCalm), { numRuns: 10 * RUNS }).failed);
+  assert((await checkProperty(fc.property(scripts, isCalm), { numRuns: 10 * RUNS })).failed);
 });
 
 /** Bugs to plant in the model store's write path, each with the violation that the checkers must report. */
@@ -93,10 +94,12 @@ const BUGS: Readonly<Record<string, { readonly apply: Apply; readonly seenAs: st
 };
 
 for (const [name, { apply, seenAs }] of Object.entries(BUGS)) {
-  Deno.test(`planted bug in a store with a single copy: ${name}; the checkers report it`, () => {
+  Deno.test(`planted bug in a store with a single copy: ${name}; the checkers report it`, async () => {
     const isAcquitted = (script: ScriptedCall[]) =>
       check(play(script, TEMPERS["overlapping quorums"]!, apply)).every(({ checker }) => checker !== seenAs);
-    const { failed, counterexample } = fc.check(fc.property(scripts, isAcquitted), { numRuns: RUNS });
+    const { failed, counterexample } = await checkProperty(fc.property(scripts, isAcquitted), {
+      numRuns: RUNS,
+    });
     assert(failed, `${RUNS} scripts did not catch it`);
     assert(counterexample![0].length <= 6, "the smallest script that catches it is short");
   });

@@ -1,6 +1,6 @@
 /** Tests the shrinking of failing plans. Most tests fake the failure with a predicate; one simulates a planted bug. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { FAULTS } from "../../../storage/env/simulated/faults.ts";
 import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
@@ -58,7 +58,7 @@ function oneLess(plan: Plan): Plan[] {
 const BUDGET = 20_000;
 
 Deno.test("a minimized failing test plan has only the faults and calls that the failure needs", async () => {
-  await fc.assert(fc.asyncProperty(CASE, async (testCase) => {
+  await fc.assert(fc.property(CASE, async (testCase) => {
     const { plan, needs } = made(testCase);
     const shrunk = await shrink(plan, { runs: BUDGET, fails: (plan) => Promise.resolve(has(plan, needs)) });
     assert(shrunk.isMinimal);
@@ -73,7 +73,7 @@ Deno.test("a minimized failing test plan has only the faults and calls that the 
 
 Deno.test("a minimized test plan still fails and has no needless step, even if the failure is erratic", async () => {
   await fc.assert(
-    fc.asyncProperty(CASE, fc.integer({ min: 2, max: 5 }), async (testCase, modulus) => {
+    fc.property(CASE, fc.integer({ min: 2, max: 5 }), async (testCase, modulus) => {
       const { plan, needs } = made(testCase);
       const whim = (callsOf(plan) + plan.faults.length) % modulus;
       const fails = (plan: Plan) =>
@@ -87,7 +87,7 @@ Deno.test("a minimized test plan still fails and has no needless step, even if t
 
 Deno.test("minimizing a failing test plan gives the same result with sequential and parallel runs", async () => {
   await fc.assert(
-    fc.asyncProperty(CASE, fc.integer({ min: 2, max: 7 }), async (testCase, atOnce) => {
+    fc.property(CASE, fc.integer({ min: 2, max: 7 }), async (testCase, atOnce) => {
       const { plan, needs } = made(testCase);
       const fails = (plan: Plan) => Promise.resolve(has(plan, needs));
       const [alone, together] = [await shrink(plan, { fails }), await shrink(plan, { fails, atOnce })];
@@ -98,7 +98,7 @@ Deno.test("minimizing a failing test plan gives the same result with sequential 
 });
 
 Deno.test("minimizing a test plan stops at its limit of runs, and returns a plan that still fails", async () => {
-  await fc.assert(fc.asyncProperty(CASE, fc.nat(80), async (testCase, runs) => {
+  await fc.assert(fc.property(CASE, fc.nat(80), async (testCase, runs) => {
     const { plan, needs } = made(testCase);
     let tried = 0;
     const fails = (plan: Plan) => {

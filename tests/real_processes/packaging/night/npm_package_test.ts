@@ -172,10 +172,10 @@ Deno.test({
   async fn(t) {
     using scratch = new Scratch();
     const folder = scratch.path;
-    buildPackage(`${folder}/package`);
+    await buildPackage(`${folder}/package`);
     const packed = (await outputOf(folder, "npm", "pack", "--silent", "./package")).trim();
     Deno.writeTextFileSync(`${folder}/package.json`, '{ "type": "module" }');
-    const tools = ["typescript@5.9.3", "@types/node@20.19.0", "jest@30.5.2", "esbuild@0.25.5"];
+    const tools = ["typescript@7.1.2", "@types/node@26.6.13", "jest@30.5.2", "esbuild@0.28.2"];
     await outputOf(folder, "npm", "install", "--no-audit", "--no-fund", `./${packed}`, ...tools);
     Deno.writeTextFileSync(`${folder}/program.ts`, PROGRAM);
     const options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node"];
