@@ -20,6 +20,9 @@ const REAL_TIMERS = `import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 `;
 
+/** The client supports `await using`, whose types TypeScript does not load by default. */
+const DISPOSABLE_TYPES = '/// <reference lib="esnext.disposable" />\n';
+
 /** Build the package in the folder `output`, which is replaced. */
 export async function buildPackage(output: string): Promise<void> {
   const copy = Deno.makeTempDirSync({ prefix: "denamo-npm-" });
@@ -56,6 +59,7 @@ export async function buildPackage(output: string): Promise<void> {
     writeFileSync(`${output}/NOTICES.txt`, await collectNotices(ENTRY));
     copyFileSync(`${ROOT}net/api/NPM.md`, `${output}/README.md`);
     const types = `./types/${ENTRY.replace(/ts$/, "d.ts")}`;
+    writeFileSync(`${output}/${types}`, DISPOSABLE_TYPES + readFileSync(`${output}/${types}`, "utf8"));
     write(`${output}/package.json`, {
       ...about,
       description: "The client for denamo, a distributed, highly available key-value store",

@@ -186,7 +186,10 @@ Deno.test({
     Deno.mkdirSync(common);
     const files = { "package.json": "{}", "main.ts": COMMON_JS, "client.test.js": JEST };
     for (const [name, text] of Object.entries(files)) Deno.writeTextFileSync(`${common}/${name}`, text);
-    await outputOf(common, "node", ...tsc, "--module", "commonjs", "main.ts");
+    await outputOf(common, "node", ...tsc, "--module", "commonjs", "--types", "node", "main.ts");
+    // The declarations must also compile with TypeScript's defaults, which load no types of Node.
+    Deno.writeTextFileSync(`${common}/bare.ts`, 'export { Client } from "@denamo/client";');
+    await outputOf(common, "node", ...tsc, "--noEmit", "bare.ts");
 
     using bundles = new Scratch(); // has no node_modules
     Deno.writeTextFileSync(`${folder}/mixed.js`, MIXED);

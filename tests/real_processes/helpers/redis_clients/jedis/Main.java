@@ -8,7 +8,7 @@ public class Main {
   static final Set<HostAndPort> nodes = new LinkedHashSet<>();
   static UnifiedJedis client;
 
-  static Object list(JedisCluster cluster) {
+  static Object list(RedisClusterClient cluster) {
     List<String> scanned = new ArrayList<>(), keys = new ArrayList<>();
     long size = 0;
     for (ConnectionPool pool : cluster.getClusterNodes().values()) {
@@ -29,14 +29,15 @@ public class Main {
   static Object call(String mode, String[] words) {
     // On a busy machine the first attempt to connect may time out. The next call then tries again.
     if (client == null) {
-      var config = DefaultJedisClientConfig.builder().build();
-      client = mode.equals("cluster") ? new JedisCluster(nodes) : new JedisSentineled("shop", config, nodes, config);
+      client = mode.equals("cluster")
+        ? RedisClusterClient.create(nodes)
+        : RedisSentinelClient.builder().masterName("shop").sentinels(nodes).build();
     }
     return switch (words[0]) {
       case "add" -> client.sadd(words[1], words[2]);
       case "read" -> Arrays.stream(words).skip(1).map(client::scard).toList();
-      case "list" -> list((JedisCluster) client);
-      case "master" -> ((JedisSentineled) client).getCurrentMaster().getPort();
+      case "list" -> list((RedisClusterClient) client);
+      case "master" -> ((RedisSentinelClient) client).getCurrentMaster().getPort();
       default -> "unknown method";
     };
   }
