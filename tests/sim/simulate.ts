@@ -100,6 +100,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const stores = new Map<number, Engine>();
   const endsMs: number[] = [];
   const lossReports: string[] = [];
+  let isHealed = false;
   let hintActors = 0;
   const resent = new Resent();
   const disturbances = new Disturbances();
@@ -125,6 +126,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
         logged.push(...await checkSavedLeaves(index, store));
       },
       onHintActor: () => hintActors++,
+      isHealed: () => isHealed,
       onCreated: (write) => {
         const atMs = world?.now() ?? 0;
         resent.onCreated(write, atMs);
@@ -157,6 +159,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     if (past) await past.create(cluster);
     equip(world, plan);
     await workAll(plan, cluster, history, past);
+    isHealed = true;
     await cluster.heal().catch((error: Error) => {
       violations.push({ checker: "a node does not serve after healing", detail: error.message });
     });

@@ -81,6 +81,8 @@ export interface Witness {
   onHintActor(): void;
   /** Called whenever a node stores a version. The first call for a version therefore marks its creation. */
   onCreated(write: Pick<Write, "requestId" | "value" | "attempt" | "wallMs">): void;
+  /** Whether the faults have healed. Full backlogs are faults, too. */
+  isHealed(): boolean;
 }
 
 /** Internal node options: either the same for all nodes, or a function of the node's index. */
@@ -93,7 +95,7 @@ export function smallNodes(
   { faults, hintBytes, missedKeysBytes, limits, reads, timeoutMs, pageKeys = Infinity, isWatched = false }:
     Plan,
   internals: ClusterInternals = {},
-  { onStore, onHintActor, onCreated, watch }: Witness,
+  { onStore, onHintActor, onCreated, watch, isHealed }: Witness,
 ): (index: number) => NodeInternals {
   const writers = new Set<WriterId>();
   const withWitness = (engine: Engine, store: StoreKind): Engine => {
@@ -133,7 +135,9 @@ export function smallNodes(
       },
       openEngine: async (name, options, store) => {
         const opened = await open(name, { ...options, ...sizesOf(name) }, store);
-        const engine = limits?.backlogMs ? withBacklogs(opened, options.clock, limits.backlogMs) : opened;
+        const engine = limits?.backlogMs
+          ? withBacklogs(opened, options.clock, limits.backlogMs, isHealed)
+          : opened;
         if (store === "data") await onStore(index, engine);
         return withSmallPages(withWitness(watch(index, engine, options.directory, store), store), pageKeys);
       },
@@ -141,11 +145,11 @@ export function smallNodes(
   };
 }
 
-function withBacklogs(engine: Engine, clock: Clock, backlogMs: number): Engine {
+function withBacklogs(engine: Engine, clock: Clock, backlogMs: number, isHealed: () => boolean): Engine {
   let largeWrites = 0;
   let fullUntil = -Infinity;
   const write: Engine["write"] = (changes) => {
-    if (clock.now() < fullUntil) throw new EngineError("overloaded", "the backlog is full");
+    if (clock.now() < fullUntil && !isHealed()) throw new EngineError("overloaded", "the backlog is full");
     if (isLarge(sizeOfChanges(changes))) {
       if (largeWrites % BACKLOG_EVERY === 0) fullUntil = clock.now() + backlogMs;
       largeWrites++;
