@@ -4,6 +4,9 @@
  * replaced or guessed character would silently name another directory, zone or secret.
  */
 
+// This is an optional peer of `@exodus/bytes`. If Deno 2.9 resolves it later than that package, the first run of a
+// project without a lock file fails with `ERR_MODULE_NOT_FOUND`.
+import "@noble/hashes/utils.js";
 import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js";
 import { concatBytes } from "./bytes.ts";
 
