@@ -49,7 +49,7 @@ for line in sys.stdin:
 
 const GO_PROGRAM = `
 package main
-import ("bufio"; "context"; "encoding/json"; "os"; "strings"; "time"; "github.com/redis/go-redis/v9")
+import ("bufio"; "context"; "encoding/json"; "net"; "os"; "strings"; "time"; "github.com/redis/go-redis/v9")
 func main() {
   EXAMPLE
   for input := bufio.NewScanner(os.Stdin); input.Scan(); {
