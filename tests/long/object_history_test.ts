@@ -19,15 +19,10 @@ import {
   steps,
   stepsWithRetries,
 } from "../../actors/replica_store/testing/history.ts";
-import { checkProperty } from "../../storage/util/testing/properties.ts";
+import { fails } from "../../storage/util/testing/properties.ts";
 
 const requestsOf = (object: StoredObject | null) =>
   (object?.siblings ?? []).map((sibling) => sibling.requestId).sort();
-
-/** Whether a planted bug makes the property fail. The first failure ends the check, so it rarely takes long. */
-async function found<Ts>(property: fc.Property<Ts>): Promise<boolean> {
-  return (await checkProperty(property, { numRuns: 100_000, endOnFailure: true })).failed;
-}
 
 /** The order in which replicas exchange their objects: all pairs of replicas, shuffled. */
 const gossip = fc.shuffledSubarray([0, 1, 2, 3].flatMap((a) => [0, 1, 2, 3].map((b) => [a, b] as const)), {
@@ -144,13 +139,13 @@ const PLANTED: Record<string, Core> = {
 
 for (const [bug, core] of Object.entries(PLANTED)) {
   Deno.test(`object: planted bug: ${bug}; the test detects it`, async () => {
-    assert(await found(exactSiblings(core)));
+    assert(await fails(exactSiblings(core)));
   });
 }
 
 Deno.test("object: planted bug: a replica forgets tombstones; the test sees a deleted value return", async () => {
   const keep = (object: StoredObject) => liveValues(object).length === 0 ? null : object;
-  assert(await found(nothingReturns({ ...CORE, keep })));
+  assert(await fails(nothingReturns({ ...CORE, keep })));
 });
 
 /** Changes the first digit of the request ids in an object. They then match no retry marker. */
@@ -182,7 +177,7 @@ const PLANTED_IN_RETRIES: Record<string, Core> = {
 
 for (const [bug, core] of Object.entries(PLANTED_IN_RETRIES)) {
   Deno.test(`object: planted bug: ${bug}; the test detects it`, async () => {
-    assert(await found(exactSiblings(core, stepsWithRetries)));
+    assert(await fails(exactSiblings(core, stepsWithRetries)));
   });
 }
 

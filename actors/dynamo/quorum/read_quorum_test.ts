@@ -7,7 +7,7 @@ import {
 } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8, toHex } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { checkProperty } from "../../../storage/util/testing/properties.ts";
+import { fails } from "../../../storage/util/testing/properties.ts";
 import { EMPTY_VECTOR, type VersionVector } from "../object/version_vector.ts";
 import { createVersion, type StoredObject } from "../object/object.ts";
 import { merge } from "../object/merge.ts";
@@ -153,11 +153,6 @@ Deno.test("read quorum: it repairs every stale replica that answered, and no oth
 
 // --- planted bugs -----------------------------------------------------------------------------------------
 
-/** Whether a planted bug makes the property fail. */
-async function found<Ts>(property: fc.Property<Ts>): Promise<boolean> {
-  return (await checkProperty(property, { numRuns: 20_000, endOnFailure: true })).failed;
-}
-
 /** The rule of RLDB: a read succeeds only when R replicas have sent identical answers. */
 class CountsIdenticalReplies extends ReadQuorum {
   readonly #replies = new Map<string, number>();
@@ -229,12 +224,12 @@ for (
   })
 ) {
   Deno.test(`read quorum: planted bug is detected: ${bug}`, async () =>
-    assert(await found(countsLikeTheModel(make))));
+    assert(await fails(countsLikeTheModel(make))));
 }
 
 Deno.test("read quorum: planted bugs are detected: read repair skips replicas that lost data, or writes to every replica", async () => {
   const onlyCounted: Make = (options) => new IgnoresIncomplete(options);
-  assert(await found(repairsWhatIsStale(onlyCounted)));
+  assert(await fails(repairsWhatIsStale(onlyCounted)));
   class SendsToAll extends ReadQuorum {
     override repairs() {
       const merged = this.response();
@@ -242,7 +237,7 @@ Deno.test("read quorum: planted bugs are detected: read repair skips replicas th
       return REPLICAS.map((replica) => ({ replica, object: encodeObject(merged) }));
     }
   }
-  assert(await found(repairsWhatIsStale((options) => new SendsToAll(options))));
+  assert(await fails(repairsWhatIsStale((options) => new SendsToAll(options))));
 });
 
 // --- examples ---------------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@ import * as fc from "fast-check";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
-import { checkProperty } from "../../../storage/util/testing/properties.ts";
+import { fails } from "../../../storage/util/testing/properties.ts";
 import { EMPTY_VECTOR } from "../object/version_vector.ts";
 import { createVersion } from "../object/object.ts";
 import { encodeObject } from "../object/codec.ts";
@@ -96,11 +96,6 @@ Deno.test("write quorum: reads find every acknowledged write, and never a write 
   await fc.assert(acknowledgedIsRead(real), { numRuns: 1000 });
 });
 
-/** Whether a planted bug makes the property fail. */
-async function found<Ts>(property: fc.Property<Ts>): Promise<boolean> {
-  return (await checkProperty(property, { numRuns: 20_000, endOnFailure: true })).failed;
-}
-
 class AcknowledgesBeforeW extends WriteQuorum {
   readonly #enough: number;
 
@@ -127,17 +122,17 @@ class CountsRefusals extends WriteQuorum {
 }
 
 Deno.test("write quorum: planted bug is detected: a write is acknowledged before W replicas have it", async () => {
-  assert(await found(countsLikeTheModel((options) => new AcknowledgesBeforeW(options))));
-  assert(await found(acknowledgedIsRead((options) => new AcknowledgesBeforeW(options))));
+  assert(await fails(countsLikeTheModel((options) => new AcknowledgesBeforeW(options))));
+  assert(await fails(acknowledgedIsRead((options) => new AcknowledgesBeforeW(options))));
 });
 
 Deno.test("write quorum: planted bug is detected: a write is reported as not done although one replica has it", async () => {
-  assert(await found(countsLikeTheModel((options) => new SaysDefiniteAtOnce(options))));
-  assert(await found(acknowledgedIsRead((options) => new SaysDefiniteAtOnce(options))));
+  assert(await fails(countsLikeTheModel((options) => new SaysDefiniteAtOnce(options))));
+  assert(await fails(acknowledgedIsRead((options) => new SaysDefiniteAtOnce(options))));
 });
 
 Deno.test("write quorum: planted bug is detected: a failure with an unknown outcome counts as an acknowledgement", async () => {
-  assert(await found(countsLikeTheModel((options) => new CountsRefusals(options))));
+  assert(await fails(countsLikeTheModel((options) => new CountsRefusals(options))));
 });
 
 Deno.test("FAULTS 30: if replicas stay silent, the write times out, and the error says that it may have happened", () => {

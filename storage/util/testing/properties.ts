@@ -12,3 +12,8 @@ export async function checkProperty<Ts>(
   await fc.assert(property, { ...parameters, noDefaultPlugins: true, plugins });
   return await promise;
 }
+
+/** Whether the property fails. The first failure ends the check, so it rarely takes long. */
+export async function fails<Ts>(property: fc.Property<Ts>): Promise<boolean> {
+  return (await checkProperty(property, { numRuns: 100_000, endOnFailure: true })).failed;
+}
