@@ -9,7 +9,7 @@ function countRunners(...commandLines: string[]): number {
   }).length;
 }
 
-const [TASK, NPX] = ["deno task cluster", "npm exec deno@2.9.6 task cluster"];
+const [TASK, NPX] = ["deno task cluster", "npm exec deno@2.9.10 task cluster"];
 
 Deno.test("runners: deno task counts, and so do npx and the processes between them", () => {
   assertEquals(countRunners("/usr/bin/deno task cluster", "-bash"), 1);
@@ -22,7 +22,7 @@ Deno.test("runners: flags, a space in the path of Deno, and deno run change noth
   assertEquals(countRunners("/my tools/deno -q task cluster -n 1", "-bash"), 1);
   assertEquals(countRunners("deno run cluster", "-bash"), 1);
   const run = "run -A cli/main.ts cluster";
-  assertEquals(countRunners(`sh -c 'deno' ${run}`, `npm exec deno@2.9.6 ${run}`), 2);
+  assertEquals(countRunners(`sh -c 'deno' ${run}`, `npm exec deno@2.9.10 ${run}`), 2);
 });
 
 Deno.test("runners: the user's own shell or program does not count, because it may leave a node in the background", () => {
