@@ -81,13 +81,15 @@ Deno.test("partitions: a node does not answer requests about the hash tree of a 
   await stage.ring(2, { owners: [[1, 2], [0, 1, 2], [0, 1, 2], [0, 1, 2]] });
   const { ok, digests } = await store.ask("treeRoots", { epoch: 2, partitions: [0, 1] }, ASK);
   assertEquals([ok, digests.map((digest) => digest !== null)], [true, [false, true]]);
+  const listing = { confirms: [], limit: 1, shows: "hashes", withDeleted: false } as const;
   const answers = async (partition: number) => {
     const range = { partition, epoch: 2, after: null, upTo: null };
     const all = await Promise.all([
       store.ask("treeChunks", { ...range, limit: 1 }, ASK),
       store.ask("treeDigests", { ...range, cuts: [null, null] }, ASK),
       store.ask("treeKeys", range, ASK),
-      store.ask("listKeys", { ...range, limit: 1, shows: "hashes", withDeleted: false }, ASK),
+      store.ask("listPartitions", { ...range, ...listing, partitions: [partition] }, ASK)
+        .then(({ refused }) => ({ ok: refused.length === 0 })),
       store.ask("treeObjects", { ...range, keys: [KEY] }, ASK),
     ]);
     return all.map(({ ok }) => ok);

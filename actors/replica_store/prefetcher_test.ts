@@ -17,7 +17,14 @@ import { KEY, NODE, settled, storeStage } from "./testing/store_stage.ts";
 const ASK = { timeoutMs: 5_000 };
 const PLACE = { partition: 0, epoch: 1 };
 const RANGE = { ...PLACE, after: null, upTo: null };
-const LISTING = { ...RANGE, limit: 9, shows: "objects", withDeleted: false } as const;
+const LISTING = {
+  ...RANGE,
+  partitions: [0],
+  confirms: [],
+  limit: 9,
+  shows: "objects",
+  withDeleted: false,
+} as const;
 const ATOMIC = { ...PLACE, gcRound: 0, from: NODE, isAtomic: true } as const;
 const sibling = (text: string) => encodeObject(put(null, text));
 
@@ -58,8 +65,8 @@ Deno.test("prefetcher: repair, listings and collection read nothing in place, an
   const { store, write, deliver, counts, values } = await begin();
   const entries = [{ key: KEY, object: sibling("repaired") }];
   const asks = [
-    () => store.ask("listKeys", LISTING, ASK),
-    () => store.ask("listPartitions", { ...LISTING, partitions: [0, 1], confirms: [], isMerged: true }, ASK),
+    () => store.ask("listPartitions", LISTING, ASK),
+    () => store.ask("listPartitions", { ...LISTING, partitions: [0, 1], isMerged: true }, ASK),
     () => store.ask("inspect", { partition: 0, key: KEY }, ASK),
     () => store.ask("treeKeys", RANGE, ASK),
     () => store.ask("treeObjects", { ...PLACE, keys: [KEY] }, ASK),
@@ -174,13 +181,13 @@ Deno.test("prefetcher: a ring, a sealed round and a fence that come during the p
 
 Deno.test("prefetcher: a listing is refused if its copy becomes incomplete while it waits for the disk", async () => {
   const { store, engine, deliver } = await begin();
-  const listed = store.ask("listKeys", { ...LISTING, upTo: KEY }, ASK);
+  const listed = store.ask("listPartitions", { ...LISTING, upTo: KEY }, ASK);
   const other = { partition: 0, key: encodeUtf8("z") };
   assert((await store.ask("inspect", other, ASK)).ok);
   await engine().write([{ ...other, record: Uint8Array.of(9) }]);
   assert(!(await store.ask("inspect", other, ASK)).ok);
   await deliver();
-  assertEquals((await listed).ok, false);
+  assertEquals((await listed).refused, [0]);
 });
 
 Deno.test("prefetcher: a merge whose sender has given up during the prefetch is dropped", async () => {
@@ -195,7 +202,7 @@ Deno.test("prefetcher: a handler that throws after its prefetch crashes the stor
   const { store, read, write, advance, deliver, heard, lines } = await begin();
   await read(Infinity, 1, { span: { end: () => assert(false, "a bug") } as never });
   await write(sibling("a"), 2);
-  const listed = outcome(store.ask("listKeys", LISTING, ASK));
+  const listed = outcome(store.ask("listPartitions", LISTING, ASK));
   await deliver();
   assertEquals(await listed, "!crashed");
   await advance(1_000).then(deliver);

@@ -190,7 +190,6 @@ export class TestNode {
           this.#transport = transport;
           this.system.setTransport(transport);
         },
-        deliver: (envelope) => this.system.deliver(envelope),
         currentRing: () => this.ring,
         onPeer: (node, event, code) => void this.events.push([node, event, code]),
       }),

@@ -91,7 +91,6 @@ export class TestSide implements Side {
       treeChunks: (partitionRange) => trees.chunks(partitionRange, partitionRange.limit),
       treeDigests: ({ partition, cuts }) => trees.digests(partition, cuts),
       listPartitions: () => assert(false, "an exchange lists no keys for clients"),
-      listKeys: () => assert(false, "an exchange lists no keys for clients"),
       treeKeys: (partitionRange) => new Sender(trees).keys(partitionRange, 0),
       treeObjects: ({ partition, keys }) => trees.objects(partition, keys, 0),
       treeMerge: ({ partition, entries }): MergeAnswer => {

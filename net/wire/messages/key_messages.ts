@@ -101,5 +101,5 @@ const listedPage = struct({
   next: nullable(1, "follows", sized(u16)),
   entries: array(u16, struct({ key: sized(u16), flags: u8, isDeleted, winner, context, values })),
 });
-/** A page of `list`. Since version 9.1 it replaces the `admin-reply`, whose encoding took a quarter of the call. */
+/** A page of `list`. It has its own layout, because encoding it as an `admin-reply` takes a quarter of the call. */
 export const LISTED = message(26, "listed", published<ListPage>()(listedPage));

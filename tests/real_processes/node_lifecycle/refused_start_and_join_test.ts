@@ -293,7 +293,7 @@ Deno.test("FAULTS 16, 54: a node accepts a newer minor protocol version, and ref
   assertEquals(
     new TextDecoder().decode(refusal.subarray(27)),
     `127.0.0.1:${port} speaks protocol ${major}.${minor}, and the connecting side speaks ${major + 1}.0: ` +
-      `the node at 127.0.0.1:${port} is too old; install a newer release of denamo there`,
+      `the node at 127.0.0.1:${port} is too old; upgrade nodes and clients one release at a time`,
   );
 
   const welcome = await exchange(port, hello(major, 7), 30);

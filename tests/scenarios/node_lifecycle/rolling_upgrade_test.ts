@@ -94,7 +94,7 @@ Deno.test("a member with another major protocol version is refused, and both sid
       `node1.invalid:3001 speaks protocol ${nameOf(OLD)}, and the connecting side speaks ${
         nameOf(versions[2])
       }: ` +
-      "the node at node1.invalid:3001 is too old; install a newer release of denamo there";
+      "the node at node1.invalid:3001 is too old; upgrade nodes and clients one release at a time";
     for (const node of ["node1", "node3"]) {
       await until(() => log.some((line) => line.startsWith(node) && line.includes(advice)));
     }
