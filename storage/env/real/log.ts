@@ -29,8 +29,15 @@ let stderrSink: Sink | null = null;
  * Create the log of one node. It drops lines below `level`, but keeps security events (lines with an `audit`
  * field) unless `level` is `silent`. Unless the application handles the log, lines from `stderrLevel` up go to standard
  * error, or all lines after {@link logToStderr}.
+ *
+ * @throws {Error} if LogTape 1 provides the loggers. Otherwise the node would fail later, at its first log line.
  */
 export function realLog(node: string, level: LogLevel, stderrLevel: LogLevel = "silent"): Log {
+  if (!("isEnabledFor" in getLogger())) {
+    throw new Error(
+      "denamo needs LogTape 2 or later, but the application has loaded version 1: upgrade LogTape",
+    );
+  }
   return createLog((lineLevel, message, fields) => {
     const isAudit = fields["audit"] !== undefined && level !== "silent";
     if (RANK[lineLevel] < RANK[level] && !isAudit) return;
@@ -44,19 +51,19 @@ export function realLog(node: string, level: LogLevel, stderrLevel: LogLevel = "
     };
     const logger = getLogger(record.category);
     logger.emit(record); // info() would treat braces in the message as placeholders
-    if (hasSink(logger)) return;
+    if (isHandled(logger)) return;
     if (stderrSink !== null) stderrSink(record);
     else if (RANK[lineLevel] >= RANK[stderrLevel]) standardError.write(textLine(record));
   });
 }
 
 /**
- * Whether the application has given this logger or one of its ancestors a sink. Its levels and filters then decide
- * about each line. `sinks` is not public, but the loggers of LogTape 1 have no `isEnabledFor`.
+ * Whether the application has given this logger or one of its ancestors a sink, or has turned it off. Its levels and
+ * filters then decide about each line. `isEnabledFor` takes `withCategoryPrefix` and `withConfig` into account.
  */
-function hasSink(logger: (Logger & { readonly sinks?: readonly Sink[] }) | null): boolean {
+function isHandled(logger: (Logger & { readonly lowestLevel?: string | null }) | null): boolean {
   if (logger === null) return false;
-  return Boolean(logger.sinks?.length) || hasSink(logger.parent);
+  return logger.isEnabledFor("fatal") || logger.lowestLevel === null || isHandled(logger.parent);
 }
 
 /** Encode a value as JSON with all control characters escaped, so that a log line cannot control the terminal. */
