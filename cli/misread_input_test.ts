@@ -207,10 +207,13 @@ Deno.test("a reference to a secret is not taken as the secret, and is not shown"
   ];
   for (const reference of references) {
     const message = await refusal(["server"], { variables: { DENAMO_SECRET: reference } });
-    assertMatch(message, /DENAMO_SECRET_PATH; .*rotate the secret/);
+    assertMatch(message, /name a file in DENAMO_SECRET_PATH/);
     assert(!message.includes(reference));
-    assertIncludes(await refusal(["server", "--secret-path", "s"], { files: { s: reference } }), "rotate");
-    assertThrows(() => resolveSettings({ secrets: [reference] }), RangeError, "rotate");
+    assertIncludes(
+      await refusal(["server", "--secret-path", "s"], { files: { s: reference } }),
+      "s: the secret ",
+    );
+    assertThrows(() => resolveSettings({ secrets: [reference] }), RangeError, "pass only the secret itself");
     assertThrows(() => secretStepSchema({ step: "add", secret: reference }, ""));
   }
   const existing = "/Volumes/SSD/KeyValue/ProductionToken1";

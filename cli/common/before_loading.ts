@@ -4,8 +4,8 @@
  * a SIGTERM that arrives during loading could be lost.
  */
 
-/** The oldest version of Deno that can run denamo. Older ones cannot import text files, which the dashboard needs. */
-const OLDEST = "2.8";
+/** The oldest version of Deno that can run denamo. In older ones, `node:tls` accepts forged certificates. */
+const OLDEST = "2.9.8";
 
 /** Returns an error message if a version of Deno is too old for the program. Returns null otherwise. */
 export function versionProblem(version: string): string | null {

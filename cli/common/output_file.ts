@@ -3,7 +3,7 @@
  *
  * - Each pipe of a `Deno.Command` blocks one of Deno's few threads. Five nodes can occupy all of these threads, and
  *   then the parent prints nothing.
- * - The pipes of `node:child_process` need no thread. But Deno 2.9.6 panics if the child exits just when the parent
+ * - The pipes of `node:child_process` need no thread. But Deno 2.9 panics if the child exits just when the parent
  *   begins a read (https://github.com/tokio-rs/mio/issues/1819). A node exits right after printing its last line.
  *
  * Other systems use pipes, because with a file, a full disk would also lose the log line that reports the full disk.

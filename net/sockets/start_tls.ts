@@ -5,9 +5,8 @@
  * `Deno.startTls` adds to the authorities of the process: the public ones, those of `DENO_CERT`, and perhaps those of
  * the system.
  *
- * The documented way to replace them is the option `ca` of `node:tls`. In Deno 2.9 that is far worse: if a certificate
- * has version 1 or a wrong encoding, `node:tls` checks neither its signature nor whether the server has its key. A copy
- * of a node's certificate with one more byte passes, and even passes a check of our own.
+ * The documented way to replace them is the option `ca` of `node:tls`. But `node:tls` buffers a server's invalid input
+ * without a limit (`deno_internals.ts`).
  *
  * So `Deno.startTls` checks that the server has the key, and this file then checks who has signed the certificate.
  */

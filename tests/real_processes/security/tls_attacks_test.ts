@@ -235,7 +235,7 @@ Deno.test("neither the pass nor a password goes to a server whose authority only
   }
 });
 
-Deno.test("the pass does not go to a server with a forged certificate of version 1, which node:tls accepts", async () => {
+Deno.test("the pass does not go to a server with a forged certificate of version 1", async () => {
   const [trusted, namesake] = [await newAuthority(), await newAuthority()];
   const { certificate, key } = await signedBy(namesake, ["denamo"], 1);
   const { raw } = new X509Certificate(certificate);
@@ -246,11 +246,6 @@ Deno.test("the pass does not go to a server with a forged certificate of version
   const network = new SecureNetwork({ ...credentials, certificates: [], authorities: [trusted.certificate] });
   await assertRejects(() => network.connect(at(server.port), TIMEOUT_MS), Error, "invalid peer certificate");
   assertEquals(server.received, []);
-
-  // Deno 2.9.8 has fixed this. Once denamo requires it, `start_tls.ts` can perhaps use the documented way.
-  if (Deno.version.deno.localeCompare("2.9.8", "en", { numeric: true }) >= 0) return;
-  const socket = connect({ ...at(server.port), servername: "denamo", ca: trusted.certificate });
-  await once(socket, "secureConnect").finally(() => socket.destroy());
 });
 
 /** Starts a node in this process, with TLS at its native, HTTP and Redis ports. */
