@@ -139,7 +139,7 @@ function kindOfValue(value: unknown): Kind {
  * Classifies a content type as JSON, text or bytes. Returns null if it is missing or is the form type, which is
  * uninformative because `curl -d` sends it for any data.
  */
-function kindOfType(contentType: string | null): Kind | null {
+export function kindOfType(contentType: string | null): Kind | null {
   const type = contentType?.split(";")[0]?.trim().toLowerCase();
   if (type === undefined || type === "application/x-www-form-urlencoded") return null;
   if (/[/+]json$/.test(type)) return "json";

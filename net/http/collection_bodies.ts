@@ -20,8 +20,8 @@ import {
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { accepts, refusal } from "./http_message.ts";
-import { parseJson } from "./node_routes.ts";
+import { accepts, mediaTypeOf, refusal } from "./http_message.ts";
+import { parseJson } from "./parse_json.ts";
 import { isLarge } from "../../actors/calls/large_calls.ts";
 import { type ConvertingCall, scheduleConversion } from "./conversion.ts";
 
@@ -87,7 +87,7 @@ function escapedBytes(text: Uint8Array): number {
  * @throws {HttpError} if its content type declares a JSON collection, but the body is not a valid one
  */
 export function fromBody(call: ConvertingCall, body: TypedBytes): TypedBytes | Promise<TypedBytes> {
-  const mediaType = body.contentType?.split(";")[0]?.trim().toLowerCase();
+  const mediaType = body.contentType && mediaTypeOf(body.contentType);
   const type = mediaType &&
     COLLECTION_TYPES.find((candidate) => `${COLLECTION_CONTENT_TYPES[candidate]}+json` === mediaType);
   return type ? scheduleConversion(call, body.value.length, () => parseCollection(type, body.value)) : body;

@@ -1,10 +1,11 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import type { Cluster } from "../test_cluster/cluster.ts";
+import { ENVELOPE_TYPE } from "./negotiation.ts";
 import type { TextAnswer } from "./testing/api.ts";
 import { type SendToNode, simulatedHttp } from "./testing/simulated.ts";
 
 const CONTEXT = "x-denamo-context", SLOPPY = "x-denamo-sloppy";
-const AS_JSON = { headers: { accept: "application/json" } };
+const AS_JSON = { headers: { accept: ENVELOPE_TYPE } };
 
 const after = ({ headers }: TextAnswer, body = "") => ({ body, headers: { [CONTEXT]: headers[CONTEXT]! } });
 

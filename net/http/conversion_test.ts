@@ -4,10 +4,11 @@ import { fake } from "../../actors/runtime/testing/fake.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { batchRoute } from "./batch_route.ts";
 import { keyRoutes } from "./key_routes.ts";
+import { ENVELOPE_TYPE } from "./negotiation.ts";
 import { FakeStore, IDLE_SCHEDULER, reservationOf, sender, textOf } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
 
-const headers = { accept: "application/json" };
+const headers = { accept: ENVELOPE_TYPE };
 
 Deno.test("a large text is sent in base64 if escapes would more than double it", async () => {
   const send = sender(keyRoutes(new FakeStore(), fake().environment));

@@ -67,6 +67,7 @@ export const STATUSES: Readonly<Record<string, number>> = {
   "forbidden": 403,
   "not-found": 404,
   "wrong-method": 405,
+  "not-acceptable": 406,
   "condition-failed": 412,
   "too-large": 413,
   "too-much-memory": 413,
@@ -144,11 +145,18 @@ export function tagOf(content: Uint8Array | string): string {
   return `"${createHash("sha256").update(content).digest("hex").slice(0, TAG_DIGITS)}"`;
 }
 
+/** Returns a content type without its parameters, in lower case. */
+export function mediaTypeOf(contentType: string): string {
+  return contentType.split(";")[0]!.trim().toLowerCase();
+}
+
+/** Returns the media ranges of an `Accept` header, except those that it excludes with `q=0`. */
+export function acceptedRanges(accept: string): string[] {
+  return accept.split(",").filter((range) => !/;\s*q=0(\.0*)?\s*(;|$)/i.test(range)).map(mediaTypeOf);
+}
+
 export function accepts(accept: string | undefined, type: string): boolean {
   if (accept === undefined) return true;
   const wider = [type, `${type.split("/")[0]}/*`, "*/*"];
-  return accept.toLowerCase().split(",").some((range) => {
-    const [name, ...parameters] = range.split(";").map((part) => part.trim());
-    return wider.includes(name!) && !parameters.some((parameter) => /^q=0(\.0*)?$/.test(parameter));
-  });
+  return acceptedRanges(accept).some((range) => wider.includes(range));
 }

@@ -4,6 +4,7 @@ import { encodeUtf8, toHex } from "../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { keyRoutes } from "./key_routes.ts";
+import { ENVELOPE_TYPE } from "./negotiation.ts";
 import { pageRoutes } from "./page_files.ts";
 import { FakeStore, percentEncode, sender } from "./testing/api.ts";
 
@@ -50,7 +51,7 @@ Deno.test("a write with a context replaces only what the client has read; siblin
   await send("PUT", "/v1/keys/a", { body: "old" });
   for (const body of ["one", "two"]) await send("PUT", "/v1/keys/a", { body, headers: { [CONTEXT]: "01" } });
   const both = await send("GET", "/v1/keys/a");
-  assertEquals([both.status, both.headers["content-type"]], [300, "application/json"]);
+  assertEquals([both.status, both.headers["content-type"]], [300, ENVELOPE_TYPE]);
   assertEquals(JSON.parse(both.text), {
     context: "03",
     values: [
@@ -72,17 +73,59 @@ Deno.test("a write with a context replaces only what the client has read; siblin
   );
 });
 
-Deno.test("a client that accepts only JSON gets JSON, and one that accepts everything gets the bytes", async () => {
+Deno.test("a client that names the envelope gets it, and one that accepts everything gets the bytes", async () => {
   const { send } = begin();
   await send("PUT", "/v1/keys/a", { body: Uint8Array.of(255) });
   const typeFor = async (accept: string) =>
     (await send("GET", "/v1/keys/a", { headers: { accept } })).headers["content-type"];
-  assertEquals(await typeFor("application/json"), "application/json");
+  assertEquals(await typeFor(ENVELOPE_TYPE), ENVELOPE_TYPE);
   assertEquals(await typeFor("application/json, text/plain, */*"), "application/octet-stream");
-  assertEquals(await typeFor("application/json, */*;q=0"), "application/json");
+  assertEquals(await typeFor(`${ENVELOPE_TYPE}, application/json, */*`), ENVELOPE_TYPE);
+  assertEquals(await typeFor(`${ENVELOPE_TYPE}; q=0, */*`), "application/octet-stream");
   assertEquals(await typeFor("multipart/mixed"), "application/octet-stream");
-  const { text } = await send("GET", "/v1/keys/a", { headers: { accept: "application/json" } });
+  const { text } = await send("GET", "/v1/keys/a", { headers: { accept: ENVELOPE_TYPE } });
   assertEquals(JSON.parse(text).values[0].value_base64, "/w==");
+});
+
+Deno.test("Accept: application/json returns a value that is JSON, and otherwise a 406 that names the envelope", async () => {
+  const { send } = begin();
+  const read = (accept: string) => send("GET", "/v1/keys/a", { headers: { accept } });
+  for (
+    const [body, storedType, sentType] of [
+      ['{"a":1}', "application/json", "application/json"],
+      ['{"a":1}', "Application/JSON; charset=utf-8", "Application/JSON; charset=utf-8"],
+      ['{"a":1}', "application/ld+json", "application/ld+json"],
+      ['{"a":1}', "application/x-www-form-urlencoded", "application/json"],
+      ['{"a":1}', "application/octet-stream", "application/json"],
+      ["42", "application/octet-stream", "application/json"],
+      ["42", "text/plain", null],
+      ["[INFO] started", "application/octet-stream", null],
+      ["", "application/octet-stream", null],
+      ['{"set":["a"]}', "application/vnd.denamo.set+json", null],
+    ] as const
+  ) {
+    await send("PUT", "/v1/keys/a", { body, headers: { "content-type": storedType } });
+    for (const accept of ["application/json", "application/json, */*;q=0"]) {
+      const { status, headers, text } = await read(accept);
+      if (sentType === null) {
+        assertEquals([status, text.includes(ENVELOPE_TYPE), headers[CONTEXT]], [406, true, undefined], body);
+      } else assertEquals([status, headers["content-type"], text], [200, sentType, body]);
+    }
+  }
+  await send("PUT", "/v1/keys/a", { body: "1", headers: { [CONTEXT]: "00" } });
+  assertMatch((await read("application/json")).text, /"not-acceptable".*2 values.*denamo\.values\+json/);
+  assertEquals((await read("application/json, text/plain, */*")).status, 300);
+});
+
+Deno.test("an envelope that is written back with its content type is refused", async () => {
+  const { send } = begin();
+  await send("PUT", "/v1/keys/a", { body: "x" });
+  const { text, headers } = await send("GET", "/v1/keys/a", { headers: { accept: ENVELOPE_TYPE } });
+  const written = await send("PUT", "/v1/keys/a", {
+    body: text,
+    headers: { "content-type": headers["content-type"] },
+  });
+  assertEquals([written.status, (await send("GET", "/v1/keys/a")).text], [415, "x"]);
 });
 
 Deno.test("a value keeps its content type, also as one of several siblings", async () => {
@@ -98,15 +141,10 @@ Deno.test("a value keeps its content type, also as one of several siblings", asy
   assertEquals(await typeOf("a"), "text/html; charset=utf-8");
   assertEquals(await typeOf("a", "text/html"), "text/html; charset=utf-8");
   assertEquals(await typeOf("a", "image/png"), "text/html; charset=utf-8");
-  assertEquals(await typeOf("a", "application/json"), "application/json");
+  assertEquals(await typeOf("a", ENVELOPE_TYPE), ENVELOPE_TYPE);
   assertEquals(await typeOf("a", "application/json, text/html"), "text/html; charset=utf-8");
   await put("a");
   assertEquals(await typeOf("a"), "application/octet-stream");
-  await put("json", "application/json");
-  assertEquals(
-    (await send("GET", "/v1/keys/json", { headers: { accept: "application/json" } })).text[0],
-    "{",
-  );
   for (const type of ["image/png", "image/gif"]) await put("two", type, { [CONTEXT]: "00" });
   const { text } = await send("GET", "/v1/keys/two", { headers: { accept: "multipart/mixed" } });
   assertEquals(text.match(/(?<=Content-Type: ).*(?=\r)/g), ["image/png", "image/gif"]);
@@ -246,8 +284,8 @@ Deno.test("a read honours Range, If-Range and If-Match, and ignores If-Modified-
       [{ range: "items=0-1" }, 200, "foobar"],
       [{ range: "bytes=0-1,3-4" }, 200, "foobar"],
       [{ range: "bytes=one" }, 400, null],
-      [{ range: "bytes=0-1", accept: "application/json" }, 200, null],
-      [{ "if-none-match": "*", accept: "application/json" }, 304, ""],
+      [{ range: "bytes=0-1", accept: ENVELOPE_TYPE }, 200, null],
+      [{ "if-none-match": "*", accept: ENVELOPE_TYPE }, 304, ""],
       [{ "if-match": '"older"' }, 412, null],
       [{ "if-match": etag, "if-unmodified-since": LONG_AGO }, 200, "foobar"],
       [{ "if-none-match": etag, "if-modified-since": LONG_AGO }, 304, ""],

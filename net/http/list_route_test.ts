@@ -1,5 +1,6 @@
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { listRoute } from "./list_route.ts";
+import { ENVELOPE_TYPE } from "./negotiation.ts";
 import { IDLE_SCHEDULER, reservationOf, sender } from "./testing/api.ts";
 import { simulatedHttp } from "./testing/simulated.ts";
 
@@ -16,7 +17,7 @@ Deno.test("a listed entry has what a read in JSON has, and its context and its e
     await put("%FF", '{"set":["a"]}', { "content-type": "application/vnd.denamo.set+json" });
     const read = async (name: string) =>
       JSON.parse(
-        (await send(2, "GET", `/v1/keys/{t}${name}`, { headers: { accept: "application/json" } })).text,
+        (await send(2, "GET", `/v1/keys/{t}${name}`, { headers: { accept: ENVELOPE_TYPE } })).text,
       );
     const [atomic, siblings, set] = await list();
     assertEquals(atomic, { key: "{t}atomic", ...await read("atomic") });

@@ -7,12 +7,12 @@ import type { Refusal } from "../../actors/dynamo/ring/refusal.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind, Body, Reply } from "../../actors/runtime/messages.ts";
 import { askAt, askOperator } from "../native/operator_requests.ts";
-import { repeatedField } from "../../storage/util/repeated_field.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import { HttpError, json, refusal, refuseIfStale } from "./http_message.ts";
 import { DATABASE, parseKey } from "./key_routes.ts";
 import { describeAnswer, describeJson, MAX_OPERATIONS, type SCHEMAS } from "./openapi.ts";
 import { type Parameters, text, whole } from "./parameters.ts";
+import { parseJson } from "./parse_json.ts";
 import { camelCase, type Route, route, type RouteCall } from "./route.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import { scheduleConversion } from "./conversion.ts";
@@ -208,41 +208,3 @@ export async function readJson<T>(
   refuseIfStale(call.request);
   return result;
 }
-
-/** Parses a body with at most `maxParts` commas and opening brackets. @throws {HttpError} */
-export function parseJson(bytes: Uint8Array, maxParts: number): unknown {
-  if (!hasFewParts(bytes, maxParts)) {
-    throw refusal("too-large", `the body has more than ${maxParts} JSON values`);
-  }
-  let text: string;
-  let parsed: unknown;
-  try {
-    text = new TextDecoder("utf-8", { fatal: true }).decode(bytes);
-    parsed = JSON.parse(text);
-  } catch (error) {
-    throw refusal("bad-request", `the body is not JSON: ${(error as Error).message}`);
-  }
-  const repeated = repeatedField(text);
-  if (repeated !== null) throw refusal("bad-request", `the field ${repeated.slice(0, 100)} is given twice`);
-  return parsed;
-}
-
-/**
- * Whether a JSON text has at most `maxParts` commas and brackets. `JSON.parse` needs many seconds for millions
- * of values, and the node could not do anything else meanwhile.
- */
-function hasFewParts(json: Uint8Array, maxParts: number): boolean {
-  let parts = 0;
-  let isText = false;
-  for (let at = 0; at < json.length; at++) {
-    const byte = json[at]!;
-    if (byte === BACKSLASH) at++;
-    else if (byte === QUOTE) isText = !isText;
-    else if (!isText && (byte === COMMA || byte === BRACKET || byte === BRACE) && ++parts > maxParts) {
-      return false;
-    }
-  }
-  return true;
-}
-
-const [QUOTE, COMMA, BRACKET, BACKSLASH, BRACE] = [0x22, 0x2c, 0x5b, 0x5c, 0x7b];

@@ -28,8 +28,11 @@ function record(
 }
 
 /** Describes a body that is JSON with the schema `name`. */
-export function describeJson(name: keyof typeof SCHEMAS): Readonly<Record<string, JsonSchema>> {
-  return { "application/json": named(name) };
+export function describeJson(
+  name: keyof typeof SCHEMAS,
+  mediaType: string = "application/json",
+): Readonly<Record<string, JsonSchema>> {
+  return { [mediaType]: named(name) };
 }
 
 export function describeAnswer(name: keyof typeof SCHEMAS): Readonly<Record<number, BodyDescription>> {

@@ -16,7 +16,8 @@ const MEANINGFUL =
   /^(if(-|$)|content-|(x[-_])?denamo|x-(http-)?method|(range|digest|repr-digest|trailer|expires|idempotency-key)$)/;
 
 const NO_DATES = "a date cannot distinguish two writes within one second; send the ETag in";
-const NO_CHECKSUM = "this node does not check digests; a JSON response has the CRC-32C of the stored value";
+const NO_CHECKSUM =
+  "this node does not check digests; the envelope of a read has the CRC-32C of the stored value";
 
 const ADVICE: ReadonlyMap<string, string> = new Map([
   ["content-range", "a write replaces the whole value, so send all of it"],

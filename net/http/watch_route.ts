@@ -38,8 +38,8 @@ export function watchRoute(
     operationId: "watchKey",
     summary: "Follow a key",
     description:
-      "Sends the event `state` immediately and after each change of the key. Its data is the same as for a " +
-      "read with `Accept: application/json`; `values` is empty for a missing key. States may be skipped, " +
+      "Sends the event `state` immediately and after each change of the key. Its data is the envelope " +
+      "of a read, with the schema `Values`; `values` is empty for a missing key. States may be skipped, " +
       "but never go back in time. If the node cannot read from a majority of the key's replicas, it sends " +
       "the event `failure` and closes the stream.",
     item: "The bytes of the key, percent-encoded: `/` is `%2F`.",

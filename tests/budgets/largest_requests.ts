@@ -1,5 +1,6 @@
 /** The largest requests for each HTTP route. The keys of `largest_input.ts` exist. */
 
+import { ENVELOPE_TYPE } from "../../net/http/negotiation.ts";
 import { MAX_PARTS } from "../../net/http/collection_bodies.ts";
 import { JSON_BYTES } from "../../net/http/node_routes.ts";
 import { MAX_OPERATIONS } from "../../net/http/openapi.ts";
@@ -26,8 +27,9 @@ export function requestRows({ scale, manyMembers }: Input): readonly RequestRow[
     ...["/healthz", "/readyz", "/metrics", ...views.split(" ").map((name) => `/v1/${name}`)]
       .concat(pageRoutes().map(({ path }) => path)).map((path) => [`GET ${path}`, 200] as const),
     ...["string", "hash", "set", "zset", "list"].map((key) => [`GET /v1/keys/${key}`, 200] as const),
-    ["GET /v1/keys/hash", 200, { headers: { accept: "application/json" } }],
-    ["GET /v1/keys/string", 200, { headers: { accept: "application/json" } }],
+    ["GET /v1/keys/hash", 200, { headers: { accept: ENVELOPE_TYPE } }],
+    ["GET /v1/keys/string", 200, { headers: { accept: ENVELOPE_TYPE } }],
+    ["GET /v1/keys/string", 406, { headers: { accept: "application/json" } }],
     ["GET /v1/watch/list", 200],
     ["GET /v1/explain/hash", 200],
     [`GET /v1/keys?limit=1000&prefix=${long}`, 200],

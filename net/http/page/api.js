@@ -24,7 +24,7 @@ export async function ask(path, options = {}) {
   const { timeoutMs = isChange ? CHANGE_MS : READ_MS, signal = login.signal } = options;
   const { response, answer } = await exchange(path, {
     ...options,
-    headers: { accept: "application/json", ...options.headers },
+    headers: { accept: "application/vnd.denamo.values+json, application/json", ...options.headers },
     // A cache would make a request wait for an earlier one with the same URL.
     cache: "no-store",
     signal: AbortSignal.any([login.signal, signal, AbortSignal.timeout(timeoutMs)]),
@@ -44,7 +44,7 @@ export async function ask(path, options = {}) {
 
 async function exchange(path, options) {
   const response = await fetch(urlOf(`v1/${path}`), options);
-  const isJson = response.headers.get("content-type")?.startsWith("application/json");
+  const isJson = response.headers.get("content-type")?.includes("json");
   return { response, answer: isJson ? await response.json() : null };
 }
 

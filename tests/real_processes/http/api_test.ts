@@ -27,6 +27,7 @@ import { connectWithTls, openSecuredPort } from "../helpers/secured_http.ts";
 import { addUser, createSecurity } from "../helpers/security.ts";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import { HttpPort } from "../../../net/http/http_port.ts";
+import { ENVELOPE_TYPE } from "../../../net/http/negotiation.ts";
 import { idleNode } from "../../../net/http/testing/idle_node.ts";
 
 /** A node with an HTTP port. */
@@ -156,7 +157,8 @@ Deno.test({
       assertEquals([code, new TextDecoder().decode(stderr)], [0, ""], line);
       answers.push(new TextDecoder().decode(stdout));
     }
-    const [put, get, list, remove, health, sum, , entries, batch] = answers;
+    const [put, get, list, remove, health, , user, envelope, sum, , entries, batch] = answers;
+    assertEquals([user, JSON.parse(envelope!).values[0].value], Array(2).fill('{"name":"ann"}'));
     assertEquals(JSON.parse(sum!).sum, 5);
     assertEquals(JSON.parse(entries!).entries[0].key, "task:{ann}:1");
     assertEquals(JSON.parse(batch!)[1].values[0].value, "1");
@@ -633,12 +635,12 @@ Deno.test("HTTP: the OpenAPI document is valid, and all answers have the shapes 
   const ask = async (method: string, path: string, place: string, body?: string) => {
     const answer = await http.ask(place, {
       method,
-      headers: { accept: "application/json" },
+      headers: { accept: `${ENVELOPE_TYPE}, application/json` },
       ...(body && { body }),
     });
     const { responses } = document.paths[path][method.toLowerCase()];
     const described = responses[answer.status] ?? responses.default;
-    const schema = described.content?.["application/json"]?.schema;
+    const schema = described.content?.[answer.headers.get("content-type")!]?.schema;
     if (schema === undefined) return assertEquals(answer.text, "", `${method} ${place}: ${answer.text}`);
     const { $ref } = schema;
     checks.push(() => {
