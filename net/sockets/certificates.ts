@@ -15,6 +15,11 @@ const CERTIFICATES = /-----BEGIN CERTIFICATE[^-]*(-----[^-]*(-----END CERTIFICAT
 const PRIVATE_KEY = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----[^-]*-----END \1-----/;
 const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYPTED/;
 
+/** The kinds of keys with which Deno's TLS library can sign a handshake. It loads other keys, and then fails. */
+const CURVES: readonly string[] = ["prime256v1", "secp384r1", "secp521r1"];
+const RSA_BITS = { min: 2048, max: 8192 } as const;
+const USABLE_KEYS = `RSA with ${RSA_BITS.min} to ${RSA_BITS.max} bits, ECDSA with P-256, P-384 or P-521, or Ed25519`;
+
 /** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
 export function validateCertificate({ certificate, key }: PemFiles, group: "http" | "resp" = "http"): void {
   const hint = group === "resp" ? " (the command line sets them with --http-certificate and --http-key)" : "";
@@ -35,6 +40,11 @@ export function validateCertificate({ certificate, key }: PemFiles, group: "http
   }
   const own = parsePrivateKey(key);
   if (typeof own === "string") throw refuse(`${group}.key ${own}`);
+  if (!canSignHandshakes(own)) {
+    throw refuse(
+      `${group}.key (${describeKey(own)}) cannot be used for TLS; get a certificate whose key is ${USABLE_KEYS}`,
+    );
+  }
   if (chain[0].checkPrivateKey(own)) return;
   if (chain.some((link) => link!.checkPrivateKey(own))) {
     throw refuse(
@@ -70,6 +80,18 @@ export function parsePrivateKey(pem: string): KeyObject | string {
     if (!ENCRYPTED_KEY.test(pem)) return "is not a valid key in PEM format";
     return 'is encrypted with a passphrase; decrypt it with "openssl pkey -in FILE -out NEW_FILE"';
   }
+}
+
+function canSignHandshakes({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): boolean {
+  const { namedCurve = "", modulusLength = 0 } = asymmetricKeyDetails ?? {};
+  if (asymmetricKeyType === "rsa") return modulusLength >= RSA_BITS.min && modulusLength <= RSA_BITS.max;
+  return asymmetricKeyType === "ed25519" || CURVES.includes(namedCurve);
+}
+
+function describeKey({ asymmetricKeyType, asymmetricKeyDetails }: KeyObject): string {
+  const { namedCurve, modulusLength } = asymmetricKeyDetails ?? {};
+  if (modulusLength !== undefined) return `${asymmetricKeyType} with ${modulusLength} bits`;
+  return namedCurve ?? `${asymmetricKeyType}`;
 }
 
 function parseCertificate(block: string): X509Certificate | null {

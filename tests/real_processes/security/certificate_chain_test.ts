@@ -1,6 +1,6 @@
 /** Tests chains of certificates as operators assemble them, with a real TLS client that trusts only the root. */
 
-import { createPrivateKey } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, type KeyPairKeyObjectResult } from "node:crypto";
 import * as x509 from "../../../net/sockets/x509.ts";
 import { type Signed, signedBy } from "../../../cli/common/certificates.ts";
 import { Node } from "../../../net/server/node.ts";
@@ -93,4 +93,48 @@ Deno.test("an encrypted key, swapped files, and a reversed or truncated chain ar
     Error,
     "CA's key is encrypted",
   );
+});
+
+/** Returns a key pair's private key, and a certificate that the root has issued for it. */
+async function certify({ publicKey, privateKey }: KeyPairKeyObjectResult): Promise<Signed> {
+  const certificate = await x509.X509CertificateGenerator.create({
+    subject: "CN=node",
+    issuer: root.name,
+    notBefore: new Date(Date.now() - 3_600_000),
+    signingAlgorithm: ALGORITHM,
+    publicKey: new Uint8Array(publicKey.export({ type: "spki", format: "der" })),
+    signingKey: root.privateKey,
+    extensions: [new x509.SubjectAlternativeNameExtension([{ type: "ip", value: "127.0.0.1" }])],
+  });
+  const key = String(privateKey.export({ type: "pkcs8", format: "pem" }));
+  return { certificate: certificate.toString("pem"), key };
+}
+
+Deno.test("a key either completes a handshake, or is rejected at the start and at a renewal", async () => {
+  const onCurve = (namedCurve: string) => generateKeyPairSync("ec", { namedCurve });
+  const usable = [
+    ...["P-256", "P-384", "P-521"].map(onCurve),
+    generateKeyPairSync("ed25519"),
+    generateKeyPairSync("rsa", { modulusLength: 2048 }),
+  ];
+  const unusable = {
+    "secp256k1": onCurve("secp256k1"),
+    "secp224r1": onCurve("secp224r1"),
+    "ed448": generateKeyPairSync("ed448"),
+    "rsa with 1024 bits": generateKeyPairSync("rsa", { modulusLength: 1024 }),
+  };
+  using scratch = new Scratch();
+  const ports = freePorts(2);
+  await using node = await start(whole, `${scratch.path}/running`, ports);
+  for (const pair of usable) {
+    await node.renew({ http: { port: ports[0]!, ...await certify(pair) } });
+    await shakeHands(ports);
+  }
+  for (const [name, pair] of Object.entries(unusable)) {
+    const files = await certify(pair);
+    const cause = `http.key (${name}) cannot be used for TLS`;
+    await assertRejects(() => node.renew({ http: { port: ports[0]!, ...files } }), RangeError, cause);
+    await shakeHands(ports);
+    await assertRejects(() => start(files, `${scratch.path}/new`, freePorts(2)), RangeError, cause);
+  }
 });
