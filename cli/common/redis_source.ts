@@ -45,12 +45,22 @@ const COMMANDS = {
   list: { count: "llen", read: ["lrange", 0, -1], scan: null },
 } as const;
 
+/** For each type whose members can expire: the command that reads their times to live, and what it calls them. */
+const MEMBER_TTLS = {
+  hash: { command: "hpttl", keyword: "fields", noun: "a hash field" },
+  set: { command: "spttl", keyword: "members", noun: "a set member" },
+} as const;
+/** What these commands return for a member that does not exist. */
+const MISSING = -2;
+
+type ExpiringType = keyof typeof MEMBER_TTLS;
+
 export interface SourceDatabase {
   readonly database: number;
   /** The number of keys in the database when the import began. */
   readonly keys: number;
-  /** Whether any hash field in the database has its own time to live, which Redis supports since version 7.4. */
-  readonly hasExpiringFields: boolean;
+  /** The types whose members may have their own time to live in this database. */
+  readonly expiringTypes: readonly ExpiringType[];
 }
 
 /** Why a key is not copied. A null `reason` means that the key no longer exists. */
@@ -104,7 +114,7 @@ export class RedisSource implements Disposable {
   readonly #connection: SourceConnection;
   /** Set by {@link RedisSource.open}. */
   memory!: SourceMemory;
-  #hasExpiringFields = false;
+  #expiringTypes = new Set<string>();
 
   constructor(readonly address: RedisAddress) {
     this.#connection = new SourceConnection(address);
@@ -129,18 +139,18 @@ export class RedisSource implements Disposable {
     return [...info.matchAll(/^db(\d+):keys=(\d+)(.*)/gm)].map(([, database, keys, rest]) => ({
       database: Number(database),
       keys: Number(keys),
-      hasExpiringFields: /(subexpiry|keys_with_volatile_items)=[1-9]/.test(rest!),
+      expiringTypes: findExpiringTypes(info, rest!),
     })).filter(({ database }) => only === null || database === only);
   }
 
   /**
    * Selects a database and lists its keys, possibly with duplicates. The other methods then read from this database.
    */
-  async *keys({ database, hasExpiringFields }: SourceDatabase): AsyncGenerator<Uint8Array, void> {
+  async *keys({ database, expiringTypes }: SourceDatabase): AsyncGenerator<Uint8Array, void> {
     // Skip SELECT for database 0, because some providers reject the command. A new connection is already in database 0,
     // which is copied first.
     if (database > 0) await this.#ask("select", database);
-    this.#hasExpiringFields = hasExpiringFields;
+    this.#expiringTypes = new Set(expiringTypes);
     for await (const keys of this.#scan(this.memory.usedBytes, "scan")) yield* keys;
   }
 
@@ -213,12 +223,19 @@ export class RedisSource implements Disposable {
       ? { value: reply as Uint8Array }
       : encodeReply(type, reply as Uint8Array[]);
     if (held.value.length > LIMITS.valueBytes) return TOO_LARGE;
-    if (
-      type === "hash" && this.#hasExpiringFields && await this.#expiresInParts(key, reply as Uint8Array[])
-    ) {
-      return { reason: "a hash field has its own time to live, which denamo supports only for whole keys" };
+    const fetched = { ...held, ttlMs: ttlMs === -1 ? null : ttlMs };
+    if (!this.#mayExpireInParts(type)) return fetched;
+    const members = reply as Uint8Array[];
+    const names = type === "hash" ? pairsOf(members).map(([field]) => field) : members;
+    for await (const ttls of this.#memberTtls(key, type, names)) {
+      if (ttls.some((ttlMs) => ttlMs >= 0)) {
+        const { noun } = MEMBER_TTLS[type];
+        return { reason: `${noun} has its own time to live, which denamo supports only for whole keys` };
+      }
+      // The member may have expired since it was read, and must not become permanent.
+      if (ttls.includes(MISSING)) return null;
     }
-    return { ...held, ttlMs: ttlMs === -1 ? null : ttlMs };
+    return fetched;
   }
 
   #readInTransaction(key: Uint8Array, { type, replyBytes }: MeasuredKey): Promise<KeyReplies> {
@@ -256,19 +273,32 @@ export class RedisSource implements Disposable {
     return afterMs <= beforeMs && beforeMs - afterMs <= maxDropMs ? [afterMs, content] : null;
   }
 
-  /** Whether any field of a hash has its own time to live. `reply` is the hash's HGETALL reply. */
-  async #expiresInParts(key: Uint8Array, reply: readonly Uint8Array[]): Promise<boolean> {
-    const names = pairsOf(reply).map(([field]) => field);
+  #mayExpireInParts(type: string): type is ExpiringType {
+    return this.#expiringTypes.has(type);
+  }
+
+  /** Reads the times to live of a key's members, in chunks. Yields nothing if the source lacks the command for that. */
+  async *#memberTtls(
+    key: Uint8Array,
+    type: ExpiringType,
+    names: readonly Uint8Array[],
+  ): AsyncGenerator<number[], void> {
+    const { command, keyword } = MEMBER_TTLS[type];
     // Here the request is the large part. Redis holds it twice: as it was received, and as arguments.
-    const fieldBytes = 2 * names.reduce((max, { length }) => Math.max(max, length), 0) + MAX_OVERHEAD_BYTES;
-    while (names.length > 0) {
-      const fitting = Math.floor(this.memory.budgetBytes / fieldBytes);
-      const fields = names.splice(-Math.max(1, Math.min(CHUNK_MEMBERS, fitting)));
-      const words = [key, "fields", fields.length, ...fields];
-      const ttls = await this.#askLarge<number[]>(fields.length * fieldBytes, "hpttl", ...words);
-      if (ttls.some((ttlMs) => ttlMs >= 0)) return true;
+    const nameBytes = 2 * names.reduce((max, { length }) => Math.max(max, length), 0) + MAX_OVERHEAD_BYTES;
+    for (let at = 0; at < names.length;) {
+      const fitting = Math.floor(this.memory.budgetBytes / nameBytes);
+      const chunk = names.slice(at, at + Math.max(1, Math.min(CHUNK_MEMBERS, fitting)));
+      const words = [key, keyword, chunk.length, ...chunk];
+      const ttls = await this.#askLarge<number[]>(chunk.length * nameBytes, command, ...words)
+        .catch(nullIfUnknown);
+      if (ttls === null) {
+        this.#expiringTypes.delete(type);
+        return;
+      }
+      yield ttls;
+      at += chunk.length;
     }
-    return false;
   }
 
   async *#chunks(
@@ -308,11 +338,22 @@ export class RedisSource implements Disposable {
 }
 
 const RESTLESS: LeftKey = {
-  reason: "the key kept changing its type or its expiry in Redis while it was being read",
+  reason: "the key kept changing its type, its expiry or its members in Redis while it was being read",
 };
 
 const nullIfRetyped = nullIfRefused(/^WRONGTYPE/);
 const nullIfFull = nullIfRefused(/^(EXECABORT .*)?OOM /);
+const nullIfUnknown = nullIfRefused(/^ERR unknown command/);
+
+/**
+ * Returns the types whose members may expire in a database. `counts` is the database's line in `info`. It counts the
+ * keys with such members, but may include only hashes, so sets are always checked from Redis 8.12 on.
+ */
+function findExpiringTypes(info: string, counts: string): ExpiringType[] {
+  if (/(subexpiry|keys_with_volatile_items)=[1-9]/.test(counts)) return ["hash", "set"];
+  const [, major = 0, minor = 0] = /^redis_version:(\d+)\.(\d+)/m.exec(info)?.map(Number) ?? [];
+  return major > 8 || (major === 8 && minor >= 12) ? ["set"] : [];
+}
 
 /** Checks a server's reply to INFO. Returns why the server may not hold all current keys, or null if it does. */
 export function findUnfitness(info: string): string | null {
