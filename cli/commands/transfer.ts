@@ -32,7 +32,7 @@ export const exportKeys = command({
     "Until the file is complete, its name ends with .part. If a node or a replica does not respond, the export\n" +
     "waits for up to a minute, and then fails. If the cluster reports lost data, it exports the rest and exits 8.\n" +
     "--format redis writes commands for redis-cli --pipe, which replace each key in Redis 6.2 or later. It leaves\n" +
-    "out locks, and the siblings that Redis clients do not see, and reports both counts on standard error.",
+    "out locks and all siblings but the winner, and prints both counts. It exits 8 if it has left out a sibling.",
   examples: [
     "export -p 3001 keys.jsonl",
     "export --prefix user: | gzip > users.jsonl.gz",
@@ -77,11 +77,19 @@ export const exportKeys = command({
       });
     }
     if (redis && !terminal.abandoned) terminal.err(describeLeftOut(redis, flags.json));
-    if (!await reportsLoss(client, context)) return EXIT.done;
-    terminal.err(flags.json ? `${JSON.stringify({ risks: [LOSS_RISK] })}\n` : `unsafe: ${LOSS_RISK}\n`);
+    const risks: string[] = [];
+    if (redis && redis.leftOut.siblings > 0) risks.push(SIBLINGS_RISK);
+    if (await reportsLoss(client, context)) risks.push(LOSS_RISK);
+    if (risks.length === 0) return EXIT.done;
+    if (flags.json) terminal.err(`${JSON.stringify({ risks })}\n`);
+    else for (const risk of risks) terminal.err(`unsafe: ${risk}\n`);
     return EXIT.partial;
   },
 });
+
+const SIBLINGS_RISK =
+  "Redis holds one value per key, so values of keys with siblings are missing from this export; " +
+  "find these keys in an export without --format, resolve each with denamo put -c, and export again";
 
 const LOSS_RISK =
   "the cluster reports lost data, so keys may be missing from this export or have older values; " +

@@ -71,7 +71,7 @@ Deno.test("a collection that is not valid fails the export, and the error names 
   assertThrows(() => new RedisExport().format(NAME, found), Error, '{"database":0,"key":"k"} is not valid');
 });
 
-Deno.test("a sibling that has lost is counted and left out, also if the winner is deleted or has expired", () =>
+Deno.test("a sibling that has lost is left out with exit code 8, also if the winner is deleted or has expired", () =>
   simulate(async (cluster, client) => {
     const { context } = await client.put("deleted", "seen");
     for (const key of ["deleted", "expired", "live"]) await client.put(key, "loser", { ttlMs: 60_000 });
@@ -80,11 +80,9 @@ Deno.test("a sibling that has lost is counted and left out, also if the winner i
     await client.put("expired", "winner", { ttlMs: 1_000 });
     await client.put("live", "winner");
     await cluster.sleep(2_000);
-    assertEquals(await exportFrom(cluster, client), {
-      code: 0,
-      commands: ["SELECT 0", "SET live winner"],
-      stderr: "left out 3 siblings and 0 locks\n",
-    });
+    const { code, commands, stderr } = await exportFrom(cluster, client);
+    assertEquals([code, commands], [8, ["SELECT 0", "SET live winner"]]);
+    assertMatch(stderr, /^left out 3 siblings and 0 locks\nunsafe: .* keys with siblings are missing .*\n$/);
   }));
 
 Deno.test("a key that expires between its listing and its read is not exported", () =>

@@ -102,7 +102,7 @@ test("Redis gets what a Redis client sees of native values, HTTP values, sibling
   assertEquals(response.ok, true, await response.text());
 
   const { code, err } = await goBack(fleet, target);
-  assertEquals([code, err], [0, "left out 2 siblings and 1 lock\n"]);
+  assertEquals([code, err.split("\n")[0]], [8, "left out 2 siblings and 1 lock"]);
   assertEquals(await contentOf(target.redis, [0]), await contentOf(redis, [0]));
   assertEquals(await target.redis.mget("json", "counter", "page"), ['{"name":"ann"}', "5", "<p>"]);
 });
