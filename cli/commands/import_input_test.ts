@@ -49,10 +49,6 @@ const INVALID_LINES: Record<string, readonly [line: () => string, says: string]>
     () => line("k", { value: "v", expiresMs: 4102444800 }),
     "expiresMs must be a time in milliseconds since 1970, but 4102444800 looks like seconds",
   ],
-  "an expiry in microseconds": [
-    () => line("k", { value: "v", expiresMs: 4102444800e6 }),
-    "like microseconds",
-  ],
   "a time to live as its expiry": [() => line("k", { value: "v", expiresMs: 60_000 }), "like a time to live"],
   "an expiry beyond the limit": [
     () => line("k", { value: "v", expiresMs: Number.MAX_SAFE_INTEGER }),

@@ -138,6 +138,12 @@ function weightOf({ measured }: KeyToCopy): number {
   return "reason" in measured ? 1 : 1 + Math.floor(measured.memoryBytes / BYTES_PER_KEY);
 }
 
+/** Returns the option with which a value expires in `ttlMs`. Only a time to live that is too long becomes a time. */
+function expiryAfter(ttlMs: number, nowMs: number): { ttlMs: number } | { expiresAtMs: number } {
+  if (ttlMs <= LIMITS.ttlMs) return { ttlMs };
+  return { expiresAtMs: Math.min(Math.ceil(nowMs + ttlMs), LIMITS.expiresMs) };
+}
+
 /** Reads a key, and writes it to the cluster. Returns the size of its value, or why it is not copied. */
 async function copyKey(
   source: RedisSource,
@@ -150,7 +156,6 @@ async function copyKey(
   const fetched = await source.fetch(key, measured);
   if ("reason" in fetched) return fetched;
   const { value, ttlMs, ...typed } = fetched;
-  if (ttlMs !== null && ttlMs > LIMITS.ttlMs) return { reason: "the time to live exceeds 100 years" };
   // The time to live is copied, and not the time of expiry, because the two stores may have different clocks.
   const endMs = clock.now() + (ttlMs ?? Infinity);
   try {
@@ -166,7 +171,7 @@ async function copyKey(
           contentType: null,
           ...typed,
           database,
-          ...(ttlMs !== null && { ttlMs: remainingMs }),
+          ...(ttlMs !== null && expiryAfter(remainingMs, clock.wall())),
         };
         const result: CompareAndSetResult = await client.compareAndSet(key, value, { ...options, context });
         if (result.isWritten) return { sizeBytes: value.length };

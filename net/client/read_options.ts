@@ -7,7 +7,7 @@
 
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import type { OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
-import { findWrongUnit } from "../../storage/util/expiry_unit.ts";
+import { isInSeconds } from "../../storage/util/expiry_unit.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { AskKind } from "../../actors/runtime/messages.ts";
 import { flag, hexId, integer, list, nullable, type Schema, SchemaError } from "../../storage/util/schema.ts";
@@ -58,8 +58,8 @@ const hasMembers = (...names: string[]) => (value: unknown) =>
 
 const number = satisfying<number>("a number", (value) => typeof value === "number");
 const time = satisfying<number>(
-  "a number of milliseconds since 1970, not of seconds or microseconds",
-  (value) => typeof value === "number" && findWrongUnit(value) === null,
+  "a number of milliseconds since 1970, not of seconds",
+  (value) => typeof value === "number" && !isInSeconds(value),
 );
 const text = satisfying<string>("text without lone surrogates", isText);
 const textWithout = (findLeftover: (text: string) => string | null): Schema<string> => (value, path) => {

@@ -90,9 +90,9 @@ const REFUSED: Readonly<Record<string, readonly [(client: Client) => unknown, Re
   "a controller as the signal": [(c) => c.get("k", wrong({ signal: new AbortController() })), /AbortSignal/],
   "ttlMs with expiresAtMs": [(c) => c.set("k", "v", { ttlMs: 1, expiresAtMs: 1 }), /not both/],
   "seconds as expiresAtMs": [(c) => c.set("k", "v", { expiresAtMs: 4102444800 }), /not of seconds/],
-  "microseconds as expiresAtMs": [
-    (c) => c.compareAndSet("k", "v", { expiresAtMs: 4102444800e6 }),
-    /microseconds/,
+  "seconds in a compare-and-set": [
+    (c) => c.compareAndSet("k", "v", { expiresAtMs: 4102444800 }),
+    /not of seconds/,
   ],
   "NaN as a limit": [(c) => c.list({ prefix: "{k}", limit: NaN }).next(), /limit: expected a whole number/],
   "a negative limit": [(c) => c.list({ prefix: "{k}", limit: -1 }).next(), /limit: expected a whole number/],

@@ -1,6 +1,7 @@
 /** Commands that ask when a key expires, or change it. */
 
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Arguments, int64Argument, word } from "./arguments.ts";
 import { type DataCommand, type DataCommands, deletes, reads, writes } from "./command.ts";
 import type { KeySpace } from "./key_space.ts";
@@ -43,7 +44,7 @@ export function parseExpiry(
   const expiresMs = isDate ? timeMs : timeMs + BigInt(nowMs);
   if (expiresMs >= 2n ** 63n) throw invalid();
   // Cap the time at the 53 bits that can be stored, which is enough for 285,000 years.
-  return expiresMs > nowMs ? Math.min(Number(expiresMs), Number.MAX_SAFE_INTEGER) : 0;
+  return expiresMs > nowMs ? Math.min(Number(expiresMs), LIMITS.expiresMs) : 0;
 }
 
 /** The conditions of EXPIRE. A key that never expires has the time Infinity. */

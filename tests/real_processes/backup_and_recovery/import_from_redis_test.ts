@@ -10,6 +10,7 @@ import { run } from "../../../cli/run.ts";
 import { CliWorld, FakeRequestError } from "../../../cli/testing/world.ts";
 import { Client, Node } from "../../../mod.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { connect, contentOf, LOGIN, PASSWORD, startRedis, test } from "../helpers/real_redis.ts";
 import { createSecurity } from "../helpers/security.ts";
@@ -118,7 +119,6 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
   await redis.call("acl", "setuser", "mover", "on", `>${PASSWORD}`, "+@all", "~[^x]*", "~");
   await redis.mset("", 1, "k".repeat(1025), 1, "x secret", 1, "forbidden", 1, "fine", 1);
   await redis.xadd("stream", "*", "a", "b");
-  await redis.set("ancient", 1, "EX", 4e9);
   await redis.setrange("string", 8 * MIB, "x");
   await redis.setrange("largest", 8 * MIB - 1, "x");
   const fill = "for n = 1, ARGV[1] do redis.call('rpush', KEYS[1], string.rep('x', ARGV[2])) end";
@@ -149,7 +149,7 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
     keys: 2,
     sizeBytes: 8 * MIB + 1,
     vanished: 0,
-    notCopied: 12,
+    notCopied: 11,
   }]);
   const listed = stderr.trim().split("\n").map((line) => JSON.parse(line).notCopied);
   const large = "the value has more than 8388608 bytes (8 MiB)";
@@ -157,7 +157,6 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
     listed.map(({ database, key = "*", reason }) => `${database} ${key.slice(0, 9)}: ${reason}`).sort(),
     [
       "0 : the key has 0 bytes, but denamo allows only 1 to 1024",
-      "0 ancient: the time to live exceeds 100 years",
       "0 forbidden: the denamo user may not write this key",
       "0 kkkkkkkkk: the key has 1025 bytes, but denamo allows only 1 to 1024",
       `0 long: ${large}`,
@@ -204,6 +203,21 @@ test("import --from lists a hash whose fields expire, if Redis knows HEXPIRE", a
   const { code, stdout, stderr } = await denamo(["import", "--from", source.url], new CliWorld());
   const outcome = [code, JSON.parse(stdout).keys, /"expiring".*its own time to live/.test(stderr)];
   assertEquals(outcome, isKnown ? [8, 1, true] : [0, 2, false]);
+});
+
+test("import --from copies keys that expire in the year 9999, or later than denamo can store", async () => {
+  await using source = await startRedis();
+  await using target = await startNode();
+  const times = { "year 9999": Date.UTC(9999, 11, 31), "wrong unit": Date.now() * 1_000 };
+  for (const [key, timeMs] of Object.entries(times)) await source.redis.set(key, "v", "PXAT", timeMs);
+  await source.redis.set("latest", "v", "PXAT", `${2n ** 62n}`);
+  const { code, stderr } = await denamo(["import", "--from", source.url, ...target.where]);
+  assertEquals([code, stderr], [0, ""]);
+  // What is copied is the time to live, so the time differs by the duration of a request. Compare the hours.
+  for (const [key, timeMs] of Object.entries(times)) {
+    assertEquals(Math.round(Math.abs(await target.redis.pexpiretime(key) - timeMs) / 3_600_000), 0, key);
+  }
+  assertEquals(await target.redis.expiretime("latest"), Math.round(LIMITS.expiresMs / 1_000));
 });
 
 test("import --from copies over TLS, from a Redis whose authority DENO_CERT names", async () => {
