@@ -16,6 +16,7 @@ interface Argument {
   readonly help: string;
   readonly placeholder: string;
   readonly values: ArgumentValues;
+  readonly isRepeatable?: boolean;
 }
 
 type CompletionEntry = ReturnType<typeof describeCommand>;
@@ -50,9 +51,10 @@ function describeCommand({ name, flags, words = [] }: Command, commands: readonl
   return {
     name,
     flags: [
-      ...Object.entries(flags).map(([flag, { short, help, kind }]) =>
-        argument([...(short === undefined ? [] : [`-${short}`]), `--${flag}`], help, kind.placeholder)
-      ),
+      ...Object.entries(flags).map(([flag, { short, help, kind, isRepeatable = false }]): Argument => ({
+        ...argument([...(short === undefined ? [] : [`-${short}`]), `--${flag}`], help, kind.placeholder),
+        isRepeatable,
+      })),
       argument(["-h", "--help"], "Show help", ""),
     ],
     words: words.map((word) => argument([], "", word.replace(/[[\]]/g, ""))),
@@ -139,7 +141,8 @@ function zsh(entries: readonly CompletionEntry[], groups: ReadonlyMap<string, re
     return spellings.map((spelling) => {
       const separator = spelling.startsWith("--") ? "=" : "+";
       const end = placeholder === "" ? "" : separator;
-      return quoted(`(${spellings.join(" ")})${spelling}${end}${rest}`);
+      const excluded = flag.isRepeatable ? "*" : `(${spellings.join(" ")})`;
+      return quoted(`${excluded}${spelling}${end}${rest}`);
     }).join(" ");
   };
   const beginnings = [...groups].map(([group, choices]) => {

@@ -1,12 +1,14 @@
 /** Input that could be misread is either read as it was meant, or rejected with its cause, at every entrance. */
 
 import { Buffer } from "node:buffer";
+import type { UserChange } from "../actors/messages/access_protocol.ts";
 import type { NodeOptions } from "../actors/node/options.ts";
 import { SecretFile } from "../actors/node/secret_file.ts";
 import { resolveSettings } from "../actors/node/settings.ts";
 import { secretStepSchema } from "../actors/admin_rules/secrets.ts";
 import type { ConnectOptions } from "../net/client/client_options.ts";
 import { Client } from "../net/client/client.ts";
+import { Node } from "../net/server/node.ts";
 import { makeDurableDirectory, writeAll } from "../storage/engine/files.ts";
 import { writeFile } from "../actors/node/directories.ts";
 import { Simulation } from "../storage/env/simulated/simulation.ts";
@@ -53,13 +55,13 @@ const BAD_PATHS: readonly (readonly [path: string, cause: string])[] = [
   ["~/backups", "begins with ~"],
   ["~anna/data", "begins with ~"],
   ["~\\data", "begins with ~"],
-  ["$HOME/data", "not expanded"],
-  ["/var/lib/${NODE}", "not expanded"],
-  ["/data/$(hostname)", "not expanded"],
-  ["$env:APPDATA\\denamo", "not expanded"],
-  ["%APPDATA%\\denamo", "not expanded"],
-  ["%S/denamo", "not expanded"],
-  ["/data/{{ name }}", "not expanded"],
+  ["$HOME/data", "an unexpanded variable"],
+  ["/var/lib/${NODE}", "an unexpanded variable"],
+  ["/data/$(hostname)", "an unexpanded variable"],
+  ["$env:APPDATA\\denamo", "an unexpanded variable"],
+  ["%APPDATA%\\denamo", "an unexpanded variable"],
+  ["%S/denamo", "an unexpanded variable"],
+  ["/data/{{ name }}", "an unexpanded variable"],
   ["data # the SSD", "a comment"],
   ["D:\temp\node", "in JSON, write each \\ as \\\\"],
   ['C:\\my data"', "a stray quote"],
@@ -68,20 +70,49 @@ const BAD_PATHS: readonly (readonly [path: string, cause: string])[] = [
 ];
 
 Deno.test("a data directory with a leftover of a shell or an editor is rejected at every entrance", async () => {
+  const environment = new Simulation({ seed: 1 }).environment("node");
   for (const [path, cause] of BAD_PATHS) {
     const messages = [
       await refusal(["server", "--storage-path", path]),
       await refusal(["server"], { variables: { DENAMO_STORAGE_PATH: path } }),
       await refusalOfFile({ storage: { path } }),
-      assertThrows(() => resolveSettings({ storage: { path } }), RangeError).message,
+      (await assertRejects(() => Node.start({ storage: { path } }, environment), RangeError)).message,
     ];
-    for (const message of messages) {
-      assertIncludes(message, cause);
-      assertIncludes(message, "move its directory");
-    }
+    for (const message of messages) assertIncludes(message, cause);
   }
   for (const path of ["data ", "data\r", "'data'", "Donn\ufffdes"]) {
-    assertIncludes(await refusalOfFile({ storage: { path } }), "move its directory");
+    assertIncludes(await refusalOfFile({ storage: { path } }), "expected a literal path");
+  }
+  const numbered = ["server", "--node-number", "1", "--zone", "a", "--memory", "400"];
+  const files = { f: '{"storage":{"path":"data "}}' };
+  assertIncludes(await refusal([...numbered, "--config-path", "f"], { files }), "white space");
+});
+
+Deno.test("a folder that exists is accepted at every entrance, whatever its name", async () => {
+  const simulation = new Simulation({ seed: 1 });
+  for (const [n, folder] of ["Team #general", "App$PROD", "\u200f\u200fתיקיה חדשה"].entries()) {
+    const environment = simulation.environment(`node${n}`);
+    const path = `${folder}/data`;
+    environment.disk.makeDirectory(folder);
+    const options: NodeOptions = { storage: { path, reserveBytes: 0 }, partitions: 4, logLevel: "silent" };
+    await simulation.complete(Node.start(options, environment).then((node) => node.stop()));
+
+    const files = { [folder]: "", f: JSON.stringify({ storage: { path } }) };
+    const entrances: [line: string[], variables: Record<string, string>][] = [
+      [["server", "--storage-path", path], {}],
+      [["server", "--config-path", "f"], {}],
+      [["server"], { DENAMO_STORAGE_PATH: path }],
+    ];
+    for (const [line, variables] of entrances) {
+      const world = new CliWorld({ environment, files, variables });
+      const running = run(line, world);
+      await Promise.race([running, world.nodeStarts.promise]);
+      assertEquals(world.started?.storage?.path, path, world.stderr);
+      world.giveUp("the test has ended");
+      await running;
+    }
+    const unreachable = new FakeRequestError("connect", true);
+    assertEquals(await run(["backup", path], new CliWorld({ files, unreachable })), 6);
   }
 });
 
@@ -99,7 +130,7 @@ Deno.test("a zone with a leftover is rejected by nodes and clients", async () =>
     "\u00a0east": "white space",
     "New\u00a0York": "a no-break space",
     "'east'": "quotes",
-    "${ZONE}": "not expanded",
+    "${ZONE}": "an unexpanded variable",
     "Rack # 3": 'contains " #", which looks like a comment',
   };
   for (const [zone, cause] of Object.entries(zones)) {
@@ -120,40 +151,52 @@ Deno.test("a number with a unit is rejected with the unit that the setting has",
   assertIncludes(await refusal(["server"], { variables }), "a number of milliseconds");
 });
 
-Deno.test("only commas separate the prefixes of a user", async () => {
-  const line = ["user", "rights", "york", "--role", "read", "--prefixes"];
-  const cases = {
-    "New York:": ["New York:"],
-    "New York:,a:, b:": ["New York:", "a:", "b:"],
-    '{tag},task:{ann}:,["users",#chat,a*b': ["{tag}", "task:{ann}:", '["users"', "#chat", "a*b"],
-  };
-  for (const [text, prefixes] of Object.entries(cases)) {
-    const world = new CliWorld({ admin: { changeUser: { ok: true } } });
-    assertEquals(await run([...line, text], world), 0);
-    assertEquals(world.asked, [["changeUser", {
-      name: "york",
-      rights: { role: "read", prefixes },
-      password: null,
-    }]]);
+Deno.test("the error for a number in another unit, or for the wrong JSON type, says what to write", async () => {
+  const cases: [settings: object, advice: string][] = [
+    [{ memory: 2 }, "not 2; write a number of MiB without a unit, such as 2048 for 2 GiB"],
+    [{ heartbeat: { interval: 0.5 } }, "not 0.5; write a number of milliseconds"],
+    [{ zone: 1 }, "not 1; write it in quotes\n"],
+    [{ zone: null }, "not null\n"],
+    [{ cluster: 2027 }, "not 2027; write it in quotes"],
+    [{ port: "3001" }, 'not "3001"; write it without quotes'],
+    [{ seeds: "a:1,b:1" }, 'not "a:1,b:1"; write it as a JSON array'],
+  ];
+  for (const [settings, advice] of cases) assertIncludes(await refusalOfFile(settings), advice);
+  assertIncludes(await refusal(["server", "--memory", "2"]), "a number of MiB");
+});
+
+const USER_COMMANDS = [["user", "add", "shop", "shop.user"], ["user", "rights", "shop"]]
+  .map((line) => [...line, "--role", "read"]);
+
+Deno.test("each --prefix is stored literally, and printed", async () => {
+  const prefixes = ['["tenant",42,', "Acme, Inc:", "$SYS/", "m%C3%BCller%40example.com:", "New ", "-", "a*b"];
+  for (const line of USER_COMMANDS) {
+    const world = new CliWorld({ admin: { users: { authority: "" }, changeUser: { ok: true } } });
+    assertEquals(await run([...line, ...prefixes.flatMap((prefix) => ["--prefix", prefix])], world), 0);
+    const [, change] = world.asked.at(-1) as [string, UserChange];
+    assertEquals(change.rights, { role: "read", prefixes });
+    assertEquals(JSON.parse(world.stdout), { message: "Ok", role: "read", prefixes });
   }
 });
 
-Deno.test("a prefix with a leftover, a JSON list and a pattern are rejected", async () => {
-  const cases = {
-    "New ": "white space",
-    "a: ,b:": "white space",
-    "a:\nb:": "a control character",
-    "'cart:'": "quotes",
-    "“cart:”": "quotes",
-    "'a:,b:'": "a stray quote",
-    "a:,$APP:": "not expanded",
-    '["a:"]': "a JSON list",
-    '["a:","b:"]': "a JSON list",
-    "cart:*": "prefixes are not patterns",
-  };
-  for (const [text, cause] of Object.entries(cases)) {
-    for (const line of [["add", "shop", "shop.user"], ["rights", "shop", "--role", "read"]]) {
-      assertIncludes(await refusal(["user", ...line, "--prefixes", text]), cause);
+Deno.test("user list shows where each prefix ends", async () => {
+  const users = [{ name: "shop", role: "read", prefixes: ["Acme, Inc:", "cart:"] }];
+  const world = new CliWorld({ admin: { users: { users, ageMs: 0 } }, interactive: true });
+  await run(["user", "list"], world);
+  assertIncludes(world.stdout, '"Acme, Inc:", cart:');
+});
+
+Deno.test("an empty prefix, a control character, a final * and the flag --prefixes are rejected", async () => {
+  for (const line of USER_COMMANDS) {
+    for (const text of ["", "a:\nb:", "cart:*"]) {
+      const message = await refusal([...line, "--prefix", "a:", "--prefix", text]);
+      assertIncludes(message, "--prefix: expected literal text");
+    }
+    for (const flag of [["--prefixes", "a:,b:"], ["--prefixes=a:"]]) {
+      assertIncludes(
+        await refusal([...line, ...flag]),
+        "--prefixes is not supported; give each prefix its own",
+      );
     }
   }
 });

@@ -33,7 +33,7 @@ Deno.test("a program cannot pass a value that the command line refuses", () => {
       [{ cluster: "a\nb" }, "cluster"],
       [{ seeds: ["db1"] }, "seeds"],
       [{ advertise: "db1:0" }, "advertise"],
-      [{ storage: { path: "~/data" } }, "storage.path"],
+      [{ storage: { path: "" } }, "storage.path"],
       [{ storage: { sync: { intervalMs: 60_001 } } }, "storage.sync"],
       [{ storage: { reserveBytes: 2 ** 41 } }, "storage.reserveBytes"],
       [{ resp: { port: 0 } }, "resp.port"],

@@ -1,6 +1,7 @@
 import { JAEGER } from "../../net/http/trace_export.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import { hostProblem, respProblem, secretProblem } from "../../actors/node/settings.ts";
+import { pathProblem } from "../../storage/util/leftovers.ts";
 import { printable } from "../../storage/util/printable.ts";
 import { shellWord } from "../../storage/util/shell_word.ts";
 import { formatAddress } from "../../storage/env/address.ts";
@@ -148,6 +149,11 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   const numbered = numberedConfig(resolved.config, number);
   problems.push(...resolved.problems, ...numbered.problems, ...settings.idleFields(resolved.config));
   problems.push(...settings.emptyVariables(environment, resolved.config, path));
+  // Judge the path as it was written, because the suffix of a numbered node would hide a mistake at its end.
+  const mistake = pathProblem(settings.dataDirectory(resolved.config), (path) => terminal.hasFile(path));
+  if (mistake !== null && !terminal.hasFile(settings.dataDirectory(numbered.config))) {
+    problems.push(`storage.path: ${mistake}`);
+  }
   const hasSecret = settings.bareText(environment[settings.SECRET_VARIABLE] ?? "") !== "";
   if (hasSecret && resolved.config["secret.path"] !== undefined) {
     problems.push(

@@ -10,7 +10,7 @@ import {
   show,
   WHERE,
 } from "../common/command.ts";
-import { booleanFlag, optional, required, type Values, withDefault } from "../common/flags.ts";
+import { booleanFlag, repeatable, required, type Values, withDefault } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { accepted, connectTo, isRequestFailure } from "../common/node_client.ts";
 import { type Paint, table } from "../common/paint.ts";
@@ -20,10 +20,14 @@ import { describeAge } from "./status.ts";
 const CHANGE = { timeoutMs: 15_000 };
 const PASSWORD_BYTES = 24;
 const ROLE_HELP = "Permissions: read-only, read-write, or full access";
-const PREFIXES = optional(
-  kind.prefixes,
-  "Restrict access to keys with one of these prefixes",
+const PREFIX = repeatable(
+  kind.prefix,
+  "Allow only keys that begin with this literal text; repeat it to allow more",
 );
+const NO_LIST = {
+  flags: ["--prefixes"],
+  advice: "give each prefix its own flag, as in --prefix cart: --prefix session:",
+};
 
 export const userAdd = command({
   name: "user add",
@@ -32,19 +36,16 @@ export const userAdd = command({
     "Generates a password and writes it to a new file that only you can read. Give the file to the user, who sets\n" +
     "DENAMO_USER_PATH to its path. The roles are read, write and admin. Each includes the permissions of the\n" +
     "previous ones.",
-  examples: ["user add shop shop.user --role write --prefixes cart:,session:"],
+  examples: ["user add shop shop.user --role write --prefix cart: --prefix session:"],
   words: ["NAME", "FILE"],
   flags: {
     role: withDefault(kind.choice(...ROLES), "write", ROLE_HELP),
-    prefixes: PREFIXES,
+    prefix: PREFIX,
     ...WHERE,
   },
-  async run({ role, prefixes, ...where }, context, words) {
-    if (prefixes?.length === 0) {
-      throw new CommandError("--prefixes is empty; leave it out to allow every key", EXIT.usage);
-    }
-    await setPassword(where, context, words, { role, prefixes: prefixes ?? [] });
-  },
+  refuses: NO_LIST,
+  run: ({ role, prefix: prefixes = [], ...where }, context, words) =>
+    setPassword(where, context, words, { role, prefixes }),
 });
 
 export const userPassword = command({
@@ -86,35 +87,36 @@ async function setPassword(
     if (!mayHaveHappened) terminal.remove(path);
     throw error;
   }
-  answer(context, { message: "Ok" });
+  answer(context, { message: "Ok", ...rights });
 }
 
 export const userRights = command({
   name: "user rights",
   summary: "Change a user's permissions; the password stays the same",
   details:
-    "Replaces all of the user's permissions, so specify the role and either --prefixes or --all-keys. The user's\n" +
+    "Replaces all of the user's permissions, so specify the role and either --prefix or --all-keys. The user's\n" +
     "connections are closed, and clients get the new permissions when they reconnect.",
-  examples: ["user rights shop --role read --prefixes cart:", "user rights shop --role admin --all-keys"],
+  examples: ["user rights shop --role read --prefix cart:", "user rights shop --role admin --all-keys"],
   words: ["NAME"],
   flags: {
     role: required(kind.choice(...ROLES), ROLE_HELP),
-    prefixes: PREFIXES,
+    prefix: PREFIX,
     "all-keys": booleanFlag("Every key"),
     ...WHERE,
   },
-  rivals: [["prefixes", "all-keys"]],
-  async run({ role, prefixes = [], "all-keys": hasAllKeys, ...where }, context, [name]) {
+  rivals: [["prefix", "all-keys"]],
+  refuses: NO_LIST,
+  async run({ role, prefix: prefixes = [], "all-keys": hasAllKeys, ...where }, context, [name]) {
     if (prefixes.length === 0 && !hasAllKeys) {
       throw new CommandError(
-        "specify which keys the user may access, with --prefixes or --all-keys",
+        "specify which keys the user may access, with --prefix or --all-keys",
         EXIT.usage,
       );
     }
     await using client = await connectTo(where, context);
     const change = { name: name!, rights: { role, prefixes }, password: null };
     accepted(await client.admin("changeUser", change, CHANGE));
-    answer(context, { message: "Ok" });
+    answer(context, { message: "Ok", ...change.rights });
   },
 });
 
@@ -145,6 +147,9 @@ export const userList = command({
 });
 
 function showUsers({ users, ageMs }: Pick<AccessStatus, "users" | "ageMs">, paint: Paint): string {
-  const rows = users.map(({ name, role, prefixes }) => [name, role ?? "", prefixes.join(", ") || "any key"]);
+  const quoted = (prefix: string): string => /[\s,]/.test(prefix) ? `"${prefix}"` : prefix;
+  const rows = users.map((
+    { name, role, prefixes },
+  ) => [name, role ?? "", prefixes.map(quoted).join(", ") || "any key"]);
   return `${table(paint, ["user", "role", "keys"], rows)}${describeAge(ageMs)}\n`;
 }

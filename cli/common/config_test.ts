@@ -49,7 +49,7 @@ Deno.test("config: every problem in a file is reported with the path of its fiel
     ["{", [/^not JSON: /]],
     ["[]", ["expected an object, not []"]],
     [`{"quorum":3}`, ["quorum: expected an object, not 3"]],
-    [`{"port":"3001"}`, [`port: expected an integer from 0 to 65535, not "3001"`]],
+    [`{"port":"3001"}`, [`port: expected an integer from 0 to 65535, not "3001"; write it without quotes`]],
     [`{"port":3001.5,"weight":-1}`, [
       /^port: expected an integer/,
       /^weight: expected a number from 0.001 to 1000/,
@@ -210,19 +210,6 @@ Deno.test("config: invalid zones, cluster names, weights and addresses are refus
       if (!wrong && path !== "cluster") assertEquals(checkMember({ ...member, ...joins } as Member), null);
     }
   }
-});
-
-Deno.test("config: a data directory that begins with ~ is refused", () => {
-  for (const path of ["~", "~/data"]) {
-    const parsed = parseFlags([`--storage-path=${path}`], config.configFlags());
-    assert(!parsed.ok);
-    const { problems } = readFile(JSON.stringify({ storage: { path } }));
-    assertEquals(problems, [
-      `storage.path: expected a literal path, not "${path}"; it begins with ~, which only a shell expands; ` +
-      "if a node has already run with this path, move its directory to the corrected path",
-    ]);
-  }
-  assertEquals(readFile(`{"storage":{"path":"./~"}}`).problems, []);
 });
 
 Deno.test("FAULTS 73: variables that Kubernetes and Docker set for a service named denamo are not settings", () => {

@@ -1,7 +1,6 @@
 /** The value types that flags can have: all types that settings use, plus those that only commands use. */
 
-import { leftoverInPrefix } from "../../storage/util/leftovers.ts";
-import { list, name, parsed, type ValueKind, withoutLeftovers } from "../../storage/util/value_kinds.ts";
+import { parsed, type ValueKind } from "../../storage/util/value_kinds.ts";
 
 export * from "../../storage/util/value_kinds.ts";
 
@@ -12,14 +11,9 @@ export const context: ValueKind<Uint8Array> = parsed(
   (text) => /^([0-9a-f]{2})*$/i.test(text) ? Uint8Array.fromHex(text) : undefined,
 );
 
-/**
- * Key prefixes. A prefix may contain spaces, so only commas separate them. A space at the end of one is rejected: it is
- * probably a slip, but removing it would allow more keys.
- */
-export const prefixes: ValueKind<readonly string[]> = list(
-  withoutLeftovers(
-    { ...name("PREFIX"), expected: "literal prefixes, separated by commas" },
-    leftoverInPrefix,
-  ),
-  /, */,
+/** A prefix of the keys that a user may access. */
+export const prefix: ValueKind<string> = parsed(
+  "literal text that is not empty, has no control character, and does not end with * like a pattern",
+  "PREFIX",
+  (text) => /^$|\p{Cc}|\*$/u.test(text) ? undefined : text,
 );

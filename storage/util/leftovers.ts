@@ -17,28 +17,16 @@ const IN_ANY_TEXT: readonly Rule[] = [
   [/^(".*"|'.*'|“.*”|‘.*’)$/, "is enclosed in quotes"],
 ];
 
-const IN_NAMES_AND_PREFIXES: readonly Rule[] = [
+const IN_NAMES: readonly Rule[] = [
   ...IN_ANY_TEXT,
   [/[\u00a0\u2007\u202f]/, "contains a no-break space"],
   [/\s#(?!\d)/, 'contains " #", which looks like a comment'],
-  [
-    /^\$\w|\$[{(]|\$[A-Z_]{2}|%[A-Za-z_]{3}\w*%|^%[A-Za-z]\b|\{\{/,
-    "contains a variable that was not expanded",
-  ],
-];
-
-const IN_NAMES: readonly Rule[] = [...IN_NAMES_AND_PREFIXES, [/^"|"$/, "has a stray quote"]];
-
-/** A prefix may end with a quote, as `["users"` does for keys that are JSON arrays. */
-const IN_PREFIXES: readonly Rule[] = [
-  ...IN_NAMES_AND_PREFIXES,
-  [/^\[?["'].*["']\]$/, "is written as a JSON list"],
-  [/^["'“‘]/, "has a stray quote"],
-  [/\*$/, "ends with *, but prefixes are not patterns"],
+  [/^\$\w|\$[{(]|\$[A-Z_]{2}|%[A-Za-z_]{3}\w*%|^%[A-Za-z]\b|\{\{/, "contains an unexpanded variable"],
+  [/^"|"$/, "has a stray quote"],
 ];
 
 const IN_PATHS: readonly Rule[] = [
-  [/^[A-Za-z]:.*\p{Cc}/su, "contains a control character; in JSON, write each \\ as \\\\ or /"],
+  [/\p{Cc}./su, "contains a control character; in JSON, write each \\ as \\\\ or /"],
   [/^~/, "begins with ~, which only a shell expands"],
   [/^[a-z][a-z\d+]+:\/\//i, "is a URL"],
   ...IN_NAMES,
@@ -47,15 +35,14 @@ const IN_PATHS: readonly Rule[] = [
 /** Random characters may contain any short pattern, so these rules describe the whole text. */
 const IN_SECRETS: readonly Rule[] = [
   ...IN_ANY_TEXT,
-  [/^(\$\{.*\}|\$\(.*\)|\$(env:)?([A-Z\d_]+|[a-z\d_]+)|%\w+%)$/, "is a variable that was not expanded"],
-  [/^(\{\{.*\}\}|<[\w -]+>)$/, "is a placeholder that was not replaced"],
+  [
+    /^(\$\{.*\}|\$\(.*\)|\$(env:)?([A-Z\d_]+|[a-z\d_]+)|%\w+%|\{\{.*\}\}|<[\w -]+>)$/,
+    "is an unexpanded variable",
+  ],
   [/^[A-Z_]*SECRET=/, "begins with the name of a variable"],
   [/^([a-z][a-z\d+]+:\/\/|arn:aws)/, "is a reference to a secret"],
-  // Base64 may begin with a slash too, but has no punctuation, and has capital letters in the middle of its words.
-  [/^(?=.*[._-])\/[\w./@ -]+$/, "is the name of a file"],
-  [/^(?!.*[A-Za-z\d][A-Z])[\w.@-]*([/\\][\w.@-]+)+$/, "is the name of a file"],
-  [/^(~|\.\.?|[A-Za-z]:|%\w+%?|\$\w+|\$\{\w+\})[/\\][\w./\\@ -]+$/, "is the name of a file"],
-  [/\.(secret|txt|key)$/, "is the name of a file"],
+  [/^((?=\/.*[._-])|~|\.\.?|[A-Za-z]:|%\w+%?|\$\{?\w+\}?)[/\\][\w./\\@ -]+$/, "is the name of a file"],
+  [/^(?!.*[A-Za-z\d][A-Z])[\w.@-]*([/\\][\w.@-]+)+$|\.(secret|txt|key)$/, "is the name of a file"],
 ];
 
 function firstProblem(rules: readonly Rule[], text: string): string | null {
@@ -67,17 +54,19 @@ export function leftoverInName(text: string): string | null {
   return firstProblem(IN_NAMES, text);
 }
 
-/** Like {@link leftoverInName}, for the path of a directory. */
-export function leftoverInPath(text: string): string | null {
-  return firstProblem(IN_PATHS, text);
-}
-
-/** Like {@link leftoverInName}, for a prefix of the keys that a user may access. */
-export function leftoverInPrefix(text: string): string | null {
-  return firstProblem(IN_PREFIXES, text);
+/** Returns the error message for the path of a directory, or null. Judges only the parts that would be created. */
+export function pathProblem(path: string, exists: (path: string) => boolean): string | null {
+  if (firstProblem(IN_PATHS, path) === null) return null;
+  const ends = Array.from(path.matchAll(/(?<=.)([/\\]|$)/gs), ({ index }) => index);
+  const existingEnd = ends.findLast((end) => exists(path.slice(0, end)));
+  const leftover = firstProblem(IN_PATHS, path.slice(existingEnd));
+  return leftover && `expected a literal path, not "${path}"; it ${leftover}`;
 }
 
 /** Like {@link leftoverInName}, for a secret or a password. The result quotes nothing. */
 export function leftoverInSecret(text: string): string | null {
-  return firstProblem(IN_SECRETS, text);
+  // Unlike a file name, random text has many capital letters and digits in the middle of its words.
+  const breaks = text.match(/[A-Za-z\d](?=[A-Z])|\d(?=[a-z])/g) ?? [];
+  const isRandom = /^[A-Za-z\d./]+$/.test(text) && breaks.length >= 3 && !text.endsWith(".secret");
+  return isRandom ? null : firstProblem(IN_SECRETS, text);
 }

@@ -1,6 +1,6 @@
 /** The kinds of values that people type: on the command line, in a `DENAMO_*` variable, or in a configuration file. */
 
-import { leftoverInName, leftoverInPath } from "./leftovers.ts";
+import { leftoverInName } from "./leftovers.ts";
 import { LIMITS } from "./limits.ts";
 import { didYouMean } from "./suggest.ts";
 
@@ -58,30 +58,17 @@ export function name(placeholder = "NAME"): ValueKind<string> {
   return textThat("text that is not empty", placeholder, (text) => text !== "");
 }
 
-/** Restricts a kind of text to the values in which `findLeftover` finds nothing. */
-export function withoutLeftovers(
-  { expected, placeholder, fromText }: ValueKind<string>,
-  findLeftover: (text: string) => string | null,
-): ValueKind<string> {
-  return {
-    ...textThat(expected, placeholder, (text) => fromText(text) !== undefined && findLeftover(text) === null),
-    hint: (text) => {
-      const leftover = findLeftover(text);
-      return leftover === null ? "" : `; it ${leftover}`;
-    },
-  };
+function zoneProblem(text: string): string | null {
+  return leftoverInName(text) ?? (label().fromText(text) ? null : `must have 1 to ${LIMITS.nameBytes} bytes`);
 }
 
-export const zone: ValueKind<string> = withoutLeftovers(
-  { ...label("ZONE"), expected: "a literal name" },
-  (text) =>
-    leftoverInName(text) ?? (label().fromText(text) ? null : `must have 1 to ${LIMITS.nameBytes} bytes`),
-);
+export const zone: ValueKind<string> = {
+  ...textThat("a literal name", "ZONE", (text) => zoneProblem(text) === null),
+  hint: (text) => zoneProblem(text) === null ? "" : `; it ${zoneProblem(text)}`,
+};
 
-export const directory: ValueKind<string> = withoutLeftovers(
-  { ...name("DIR"), expected: "a literal path" },
-  leftoverInPath,
-);
+/** The path of a directory. Its user must also call `pathProblem` in `leftovers.ts`, which needs the disk. */
+export const directory: ValueKind<string> = { ...name("DIR"), expected: "a literal path" };
 
 function numberThat(expected: string, placeholder: string, isValid: (value: number) => boolean) {
   const fromJson = (value: unknown) => typeof value === "number" && isValid(value) ? value : undefined;
@@ -96,11 +83,11 @@ export function integer(min: number, max: number, placeholder = "NUMBER"): Value
   return {
     ...kind,
     fromText: (text) => /^-?\d{1,15}$/.test(text) ? kind.fromText(text) : undefined,
-    hint: (text) => /^[\d.]+ ?[a-z]+$/i.test(text) ? UNIT_HINTS[placeholder] ?? "" : "",
+    hint: (text) => /^[\d.]+ ?[a-z]*$/i.test(text) ? UNIT_HINTS[placeholder] ?? "" : "",
   };
 }
 
-/** The advice for a number that is followed by a unit, such as `2GB`, by the placeholder of its kind. */
+/** The advice for a number that may be in another unit, such as `2` or `2GB`, by the placeholder of its kind. */
 const UNIT_HINTS: Readonly<Record<string, string>> = {
   MIB: "; write a number of MiB without a unit, such as 2048 for 2 GiB",
   MS: "; write a number of milliseconds without a unit",

@@ -52,7 +52,7 @@ Deno.test("users: a user can do what the role allows, at every node, until the u
     assertMatch(new TextDecoder().decode(withoutSecret.stderr), /has a secret .* with --config-path/);
 
     const file = `${scratch.path}/shop.user`;
-    const added = await admin("user", "add", "shop", file, "--role", "write", "--prefixes", "cart:");
+    const added = await admin("user", "add", "shop", file, "--role", "write", "--prefix", "cart:");
     assertEquals([added.code, added.err], [0, ""]);
     const credentials: ConnectOptions = JSON.parse(Deno.readTextFileSync(file));
     const shop = await Client.connect(address, credentials);
