@@ -334,6 +334,10 @@ Deno.test("control characters in results and errors are printed as escapes", asy
     [["status", "--config-path", "f"], { files: { f: raw } }],
     [["server"], { variables: { DENAMO_PORT: raw } }],
     [["status", raw], {}],
+    [["import", "f"], { files: { f: JSON.stringify({ key: "k", values: [], [raw]: 1 }) } }],
+    [["completions", raw], {}],
+    [["health"], { unreachable }],
+    [["health"], { admin: { health: { severity: "degraded", problems: [{ message: raw, forMs: 0 }] } } }],
     [[raw], {}],
   ];
   for (const [line, options] of cases) {
@@ -343,4 +347,11 @@ Deno.test("control characters in results and errors are printed as escapes", asy
     assertIncludes(output, escaped);
     assert(!/[^\n\P{Cc}]/u.test(output), output);
   }
+});
+
+Deno.test("on a terminal, get quotes a value that would change the direction of the text", async () => {
+  const world = new CliWorld({ interactive: true });
+  world.store.set("k", [Buffer.from("a\u202eb")]);
+  await run(["get", "k"], world);
+  assertEquals(world.stdout, '"a\\xe2\\x80\\xaeb"\n');
 });

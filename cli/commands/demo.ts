@@ -132,7 +132,7 @@ class DemoStory {
     const wrong = await this.#at(nodes[2], (client) => load.verify(client));
     const found = `${load.acknowledged} acknowledged, ${wrong.length} missing`;
     this.#step(`read all back at ${victim.name}`, found);
-    if (wrong.length > 0) throw new Error(wrong.slice(0, 5).join("\n"));
+    if (wrong.length > 0) throw new Error(wrong.slice(0, 5).join("; "));
   }
 
   #chapter(title: string): void {

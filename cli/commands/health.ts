@@ -11,6 +11,7 @@ import { typed } from "../common/local_node.ts";
 import { truncateList } from "../common/moves.ts";
 import { connectTo, isRequestFailure, messageOf } from "../common/node_client.ts";
 import { counted, duration, type Paint } from "../common/paint.ts";
+import { printable } from "../../storage/util/printable.ts";
 
 export const HEALTH_EXIT =
   "Exits 0 while requests are served, 5 when requests fail, 6 when the node does not respond.";
@@ -43,11 +44,11 @@ export const health = command({
     const report = await within(timeout, ask);
     if (typeof report === "string") {
       if (flags.json) answer(context, { severity: "failing", problems: [], error: report });
-      else context.terminal.out(`failing: ${report}\n`);
+      else context.terminal.out(`failing: ${printable(report)}\n`);
       return EXIT.connect;
     }
     if (flags.json) answer(context, report);
-    else context.terminal.out(healthLine(report, `denamo status ${flagsFor(address)}`) + "\n");
+    else context.terminal.out(printable(healthLine(report, `denamo status ${flagsFor(address)}`)) + "\n");
     // An oversized partition does not fail --strict. Rolling restarts wait for --strict to pass, and only the
     // application can fix that problem.
     const isDegraded = report.severity === "degraded" &&

@@ -16,6 +16,7 @@ import { connectTo, type NodeClient } from "../common/node_client.ts";
 import { clip } from "../common/paint.ts";
 import { TRACE, traced } from "../common/trace.ts";
 import { showCollection, showValue } from "../../storage/collections/readable.ts";
+import { isPrintable } from "../../storage/util/printable.ts";
 
 const REQUEST = {
   ...WHERE,
@@ -236,7 +237,7 @@ function onlyValue(found: GetResult): Uint8Array | CommandError {
       ...values.map((bytes) => `  ${clip(asLine(bytes), SIBLING_COLUMNS)}`),
       "get KEY --json prints them in full with their context, and put KEY VALUE -c CONTEXT replaces them",
     ];
-    return new CommandError(lines.join("\n"), EXIT.siblings);
+    return new CommandError(lines, EXIT.siblings);
   }
   return values[0]!;
 }
@@ -246,7 +247,7 @@ function printValue(found: GetResult, { terminal }: Context): void {
   if (value instanceof CommandError) throw value;
   if (!terminal.interactive) return terminal.outBytes(value);
   const text = decodeUtf8Strict(value);
-  const isText = text !== null && !/(?![\t\n]|\r\n)\p{Cc}/u.test(text);
+  const isText = text !== null && isPrintable(text.replace(/\t|\r?\n/g, ""));
   terminal.out((isText ? text.replace(/\n$/, "") : asLine(value)) + "\n");
 }
 
@@ -256,7 +257,7 @@ function printValue(found: GetResult, { terminal }: Context): void {
  */
 function asLine(bytes: Uint8Array): string {
   const text = decodeUtf8Strict(bytes);
-  if (text !== null && !/^"|^$|\p{Cc}/u.test(text)) return text;
+  if (text !== null && isPrintable(text) && !/^"|^$/.test(text)) return text;
   const escape = (character: string) =>
     /["\\\t\n\r]/.test(character)
       ? JSON.stringify(character).slice(1, -1)

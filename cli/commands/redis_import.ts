@@ -5,7 +5,7 @@ import type { Environment } from "../../storage/env/environment.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { CommandError, type Context, EXIT, show } from "../common/command.ts";
+import { CommandError, type Context, EXIT, show, warnInJson } from "../common/command.ts";
 import { inOrder } from "../common/in_order.ts";
 import { connectTo, isRequestFailure, type NodeClient } from "../common/node_client.ts";
 import { counted, size } from "../common/paint.ts";
@@ -54,7 +54,7 @@ export async function importFromRedis(
   const report = (keys: number, notCopied: object) => {
     sum.notCopied += keys;
     progress.clear();
-    terminal.err(`${JSON.stringify({ notCopied })}\n`);
+    warnInJson(context, { notCopied });
   };
   const copy = async (wanted: KeyToCopy) => ({
     key: wanted.key,

@@ -138,7 +138,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
   if (flags["tracing-jaeger"] === true && flags["tracing-endpoint"] !== undefined) {
     problems.push("give only one of --tracing-jaeger and --tracing-endpoint");
   }
-  if (problems.length > 0) throw new CommandError(problems.map(printable).join("\n"), EXIT.usage);
+  if (problems.length > 0) throw new CommandError(problems, EXIT.usage);
   const jaeger = flags["tracing-jaeger"] === true ? { "tracing.endpoint": JAEGER } : {};
   const resolved = settings.resolve(
     { ...jaeger, ...settings.readFlags(flags) },
@@ -160,7 +160,7 @@ function configure(flags: Readonly<Record<string, unknown>>, { terminal }: Conte
       `secret.path: has no effect while ${settings.SECRET_VARIABLE} is set; give only one of them`,
     );
   }
-  if (problems.length > 0) throw new CommandError(problems.map(printable).join("\n"), EXIT.usage);
+  if (problems.length > 0) throw new CommandError(problems, EXIT.usage);
   return { config: numbered.config, path, warnings: variables.ignored };
 }
 
@@ -172,7 +172,7 @@ async function wrongDirectory(
   flags: Readonly<Record<string, unknown>>,
   config: settings.Config,
   context: Context,
-): Promise<string | null> {
+): Promise<string[] | null> {
   if (config["storage.path"] !== undefined || !config["storage.persist"]) return null;
   const directory = settings.dataDirectory(config);
   const { stoppedBeside } = await import("../common/stopped_nodes.ts");
@@ -186,7 +186,7 @@ async function wrongDirectory(
     `${directory} does not exist, but there is data from ${whose}: ${stopped.join(", ")}`,
     `to start ${stopped.length === 1 ? "that node" : "the first of them"} at this port: ${start(first)}`,
     `to start a new, empty node: ${start(directory)}`,
-  ].join("\n");
+  ];
 }
 
 /** Resolves at the first signal to stop. A second signal ends the process at once. */

@@ -15,6 +15,7 @@ import { answer, command, WHERE } from "../common/command.ts";
 import { booleanFlag } from "../common/flags.ts";
 import { connectTo, isRequestFailure, messageOf } from "../common/node_client.ts";
 import { clip, counted, duration, type Paint, paint, size, table, wrap } from "../common/paint.ts";
+import { printable, printableData } from "../../storage/util/printable.ts";
 
 const CLEAR_SCREEN = "\x1b[H\x1b[J";
 /**
@@ -50,7 +51,7 @@ export const top = command({
         if (
           !isRequestFailure(error) || ["forbidden", "unauthenticated", "bad-request"].includes(error.code)
         ) throw error;
-        terminal.out(`${CLEAR_SCREEN}Cannot get statistics: ${messageOf(error)}. Trying again…\n`);
+        terminal.out(`${CLEAR_SCREEN}Cannot get statistics: ${printable(messageOf(error))}. Trying again…\n`);
         await sleep(clock, SAMPLE_MS);
       }
     }
@@ -59,7 +60,7 @@ export const top = command({
 
 /** Formats a report for a screen of this size. Empty tables are left out. */
 export function showTop(report: TopReport, paint: Paint, columns = Infinity, rows = Infinity): string {
-  const { members, silent, total, keys, tags, users, slowest } = report;
+  const { members, silent, total, keys, tags, users, slowest } = printableData(report);
   const warning = `No answer from ${silent.join(", ")}. Their calls are not counted.`;
   const head = [
     `${members - silent.length} of ${counted(members, "member")}: ${rate(total.callsPerS)} calls/s, ` +

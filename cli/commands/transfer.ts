@@ -4,7 +4,16 @@ import { Buffer } from "node:buffer";
 import { LOCKS_DATABASE } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { ALL_DATABASES } from "../../actors/messages/listing_protocol.ts";
-import { command, CommandError, type Context, EXIT, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import {
+  command,
+  CommandError,
+  type Context,
+  EXIT,
+  JSON_FLAG,
+  show,
+  warnInJson,
+  WHERE,
+} from "../common/command.ts";
 import { type ExportedName, type ExportFormat, type FormattedKey, JSON_LINES } from "../common/exported.ts";
 import { booleanFlag, optional, withDefault } from "../common/flags.ts";
 import { type InputLine, openInput } from "../common/import_input.ts";
@@ -81,7 +90,7 @@ export const exportKeys = command({
     if (redis && redis.leftOut.siblings > 0) risks.push(SIBLINGS_RISK);
     if (await reportsLoss(client, context)) risks.push(LOSS_RISK);
     if (risks.length === 0) return EXIT.done;
-    if (flags.json) terminal.err(`${JSON.stringify({ risks })}\n`);
+    if (flags.json) warnInJson(context, { risks });
     else for (const risk of risks) terminal.err(`unsafe: ${risk}\n`);
     return EXIT.partial;
   },
@@ -243,7 +252,7 @@ export const importKeys = command({
         if (written.notCopied) {
           unwritten.notCopied++;
           progress.clear();
-          terminal.err(`${JSON.stringify({ notCopied: written.notCopied })}\n`);
+          warnInJson(context, { notCopied: written.notCopied });
         }
         progress.show(input.share, counted(sum.keys + unwritten.skipped, "key"));
       }

@@ -110,9 +110,13 @@ export const JSON_FLAG = { json: booleanFlag("Print JSON, even on a terminal") }
 
 /** An error that ends a command. The user sees the name of the command and the message, but no stack trace. */
 export class CommandError extends Error {
-  /** @param cause the error message, or an error whose message is used */
+  /**
+   * @param cause the error message, an error whose message is used, or the lines of a message. A line break within one
+   * of these is escaped, because it comes from quoted input.
+   */
   constructor(cause: unknown, readonly exitCode: number = EXIT.failed) {
-    super(reasonOf(cause));
+    const lines: readonly string[] = Array.isArray(cause) ? cause : [reasonOf(cause)];
+    super(lines.map(printable).join("\n"));
   }
 }
 
@@ -141,6 +145,11 @@ export function show<T>(
 
 export function answer(context: Context, value: unknown): void {
   context.terminal.out(printable(JSON.stringify(value)) + "\n");
+}
+
+/** Prints a line of JSON on standard error. */
+export function warnInJson(context: Context, value: unknown): void {
+  context.terminal.err(printable(JSON.stringify(value)) + "\n");
 }
 
 /** Like `T`, but properties that may be undefined are optional. */

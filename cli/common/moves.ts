@@ -10,6 +10,7 @@ import type { Context } from "./command.ts";
 import { isRequestFailure, messageOf, type NodeClient, refusal } from "./node_client.ts";
 import { brief, counted, size } from "./paint.ts";
 import { Progress } from "./progress.ts";
+import { printable } from "../../storage/util/printable.ts";
 
 const POLL_MS = 300;
 /**
@@ -56,7 +57,9 @@ export async function askUntilBegun<Outcome extends { readonly ok: true } | Refu
     if (!shown.has(outcome.message)) {
       progress.clear();
       context.terminal.err(
-        `${outcome.message}; your change will start afterwards if you leave this command running\n`,
+        `${
+          printable(outcome.message)
+        }; your change will start afterwards if you leave this command running\n`,
       );
     }
     shown.add(outcome.message);

@@ -51,7 +51,7 @@ export class RootGuard {
         this.#checkBelow(form, seen);
       }
     } catch (error) {
-      throw new CommandError(error, EXIT.usage);
+      throw error instanceof CommandError ? error : new CommandError(error, EXIT.usage);
     }
   }
 
@@ -78,10 +78,10 @@ export class RootGuard {
   #checkEntry(path: string): string {
     const entry = lstatSync(path);
     if (entry.uid !== ROOT) {
-      throw new Error(
-        `refusing to run as root, because another user owns ${path}\n` +
-          `use paths that only root can change, or run: ${this.commandAs(`"$(id -nu ${entry.uid})"`)}`,
-      );
+      throw new CommandError([
+        `refusing to run as root, because another user owns ${path}`,
+        `use paths that only root can change, or run: ${this.commandAs(`"$(id -nu ${entry.uid})"`)}`,
+      ], EXIT.usage);
     }
     if (entry.isSymbolicLink()) {
       const target = realpathSync(path); // throws if the links form a loop
@@ -90,10 +90,10 @@ export class RootGuard {
     }
     const isSticky = entry.isDirectory() && (entry.mode & STICKY) !== 0;
     if (isShared(path) && !isSticky) {
-      throw new Error(
-        `refusing to run as root, because other users can write to ${path}\n` +
-          `use paths that only root can change, or run as the node's user: ${this.commandAs("denamo")}`,
-      );
+      throw new CommandError([
+        `refusing to run as root, because other users can write to ${path}`,
+        `use paths that only root can change, or run as the node's user: ${this.commandAs("denamo")}`,
+      ], EXIT.usage);
     }
     return path;
   }

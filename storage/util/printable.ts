@@ -14,6 +14,11 @@ export function printable(text: string): string {
   });
 }
 
+/** Whether a text has no character that {@link printable} would escape. */
+export function isPrintable(text: string): boolean {
+  return text.search(UNSAFE) < 0;
+}
+
 /** Returns a copy of plain data in which every string is {@link printable}. */
 export function printableData<T>(data: T): T {
   if (typeof data === "string") return printable(data) as T;

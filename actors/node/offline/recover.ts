@@ -102,7 +102,7 @@ export async function agreeOnPlan(
   if (!hasReported && (!plan.ok || others.length > 0)) await writeReport(disk, reports, own);
   if (!plan.ok) {
     throw new DirectoryError(
-      `${plan.message}\nthis node's report is in ${reports}. Stop each other survivor, and run this command there. ` +
+      `${plan.message}; this node's report is in ${reports}. Stop each other survivor, and run this command there. ` +
         `Copy the reports until each survivor has all of them in ${reports}. Then run the command again on each`,
     );
   }

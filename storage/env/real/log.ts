@@ -13,6 +13,7 @@ import { getLogger, type Logger, type LogRecord, type Sink } from "@logtape/logt
 import { createLog, showable } from "../create_log.ts";
 import type { Log } from "../environment.ts";
 import { standardError } from "./output.ts";
+import { isPrintable, printable } from "../../util/printable.ts";
 
 /** The lowest level of the lines that a node writes. */
 export type LogLevel = "debug" | "info" | "warn" | "error" | "silent";
@@ -68,15 +69,14 @@ function isHandled(logger: (Logger & { readonly lowestLevel?: string | null }) |
 
 /** Encode a value as JSON with all control characters escaped, so that a log line cannot control the terminal. */
 function encodeJson(value: unknown): string | undefined {
-  // `stringify` escapes U+0000 to U+001F, but not the control characters U+007F to U+009F.
-  return JSON.stringify(value, showable)
-    ?.replace(/[\x7f-\x9f]/g, (character) => `\\u00${character.charCodeAt(0).toString(16)}`);
+  const json: string | undefined = JSON.stringify(value, showable);
+  return json && printable(json);
 }
 
 /** Convert a field to text for a log line. A simple word stays as it is. Other values become JSON. */
 function word(value: unknown): string {
   const shown = showable("", value);
-  if (typeof shown === "string" && /^[^\s"\\\p{Cc}]+$/u.test(shown)) return shown;
+  if (typeof shown === "string" && /^[^\s"\\]+$/.test(shown) && isPrintable(shown)) return shown;
   try {
     return encodeJson(shown) ?? String(shown);
   } catch {
@@ -88,7 +88,7 @@ function word(value: unknown): string {
 function textLine(record: LogRecord): string {
   const level = (record.level === "warning" ? "warn" : record.level).toUpperCase().padEnd(5);
   const time = new Date(record.timestamp).toISOString();
-  const message = record.message.join("").replace(/\p{Cc}+/gu, " ");
+  const message = printable(record.message.join("").replace(/\p{Cc}+/gu, " "));
   let line = `${time} ${level} ${record.category.slice(1).join("/")} ${message}`;
   for (const [name, value] of Object.entries(record.properties)) line += ` ${name}=${word(value)}`;
   return line + "\n";

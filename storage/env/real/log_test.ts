@@ -110,3 +110,10 @@ Deno.test("log: a line goes to standard error unless the application has a sink 
     }
   }
 });
+
+Deno.test("log: a character that changes the direction of text is escaped, in a message and in a field", () => {
+  for (const format of ["text", "json"] as const) {
+    const [line] = linesOf(format, () => realLog("n1", "info").info("a\u202e", { name: "b\u202e" }));
+    assertMatch(line!, /a\\u202e.*b\\u202e/);
+  }
+});
