@@ -18,7 +18,8 @@ const ENCRYPTED_KEY = /-----BEGIN ENCRYPTED PRIVATE KEY-----|Proc-Type: 4,ENCRYP
 /** The kinds of keys with which Deno's TLS library can sign a handshake. It loads other keys, and then fails. */
 const CURVES: readonly string[] = ["prime256v1", "secp384r1", "secp521r1"];
 const RSA_BITS = { min: 2048, max: 8192 } as const;
-const USABLE_KEYS = `RSA with ${RSA_BITS.min} to ${RSA_BITS.max} bits, ECDSA with P-256, P-384 or P-521, or Ed25519`;
+const USABLE_KEYS =
+  `RSA with ${RSA_BITS.min} to ${RSA_BITS.max} bits, ECDSA with P-256, P-384 or P-521, or Ed25519`;
 
 /** Throws if a TLS certificate or key is invalid. Without this check, the server would start but refuse all clients. */
 export function validateCertificate({ certificate, key }: PemFiles, group: "http" | "resp" = "http"): void {
@@ -41,9 +42,8 @@ export function validateCertificate({ certificate, key }: PemFiles, group: "http
   const own = parsePrivateKey(key);
   if (typeof own === "string") throw refuse(`${group}.key ${own}`);
   if (!canSignHandshakes(own)) {
-    throw refuse(
-      `${group}.key (${describeKey(own)}) cannot be used for TLS; get a certificate whose key is ${USABLE_KEYS}`,
-    );
+    const advice = `get a certificate whose key is ${USABLE_KEYS}`;
+    throw refuse(`${group}.key (${describeKey(own)}) cannot be used for TLS; ${advice}`);
   }
   if (chain[0].checkPrivateKey(own)) return;
   if (chain.some((link) => link!.checkPrivateKey(own))) {
