@@ -84,8 +84,8 @@ for (const name of ENGINES) {
         if (!offline) continue;
         const damage = [...offline.damageAtOpen, ...await world.settle(offline.verify())];
         const isReported = damage.some((report) => report.path === path && report.kind !== "torn-tail");
-        // That file only repeats the name of another file, and every start writes it again.
-        assertEquals(isReported, !path.endsWith("/range"), `${path} ${at}`);
+        // These notes only repeat the names of other files, and every start writes them again.
+        assertEquals(isReported, !/\/(range|newest)$/.test(path), `${path} ${at}`);
         await world.settle(offline.close());
         const store = await open(world, name);
         if (readAll(store).has("io")) await world.runFor(12_000);

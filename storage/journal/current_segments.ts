@@ -10,7 +10,8 @@
  *   is the current one, and everything before it is stale. A restore breaks that order, which the file `range` reveals.
  *   If a copy has dropped the empty file with the range, `range` takes its place, or the manifest of an LSM store.
  * - The other journals replace all their segments at once, by one that has their whole state. Their owner recognizes
- *   such a segment ({@link JournalOptions.supersedes}).
+ *   such a segment ({@link JournalOptions.supersedes}). Here too a restore breaks the order, which the file `newest`
+ *   reveals.
  *
  * If there is no evidence, or it is contradictory, the journal is refused, and the error names the files in question.
  *
@@ -19,6 +20,7 @@
 
 import { EngineError } from "../engine/engine.ts";
 import { missingFile, wasDamaged } from "../engine/files.ts";
+import type { Disk } from "../env/environment.ts";
 import { sizeOf } from "../env/tree_disk.ts";
 import type { JournalOptions, JournalRecord } from "./options.ts";
 import { rangePath, readRangeNote, readRanges, type SegmentRange } from "./segment_range.ts";
@@ -48,6 +50,7 @@ export function requireSegments(place: Place): CurrentSegments {
   const { disk, directory, companion } = place;
   const { numbers, taken, obsoleteFiles } = listSegments(disk, directory, companion);
   const found = [...numbers, ...taken];
+  if (place.supersedes) refuseSegmentsAfterNewest(place, numbers);
   const range = findRange(place, found);
   const first = range?.first ?? findBase(place, numbers) ?? Math.min(...found);
   const last = Math.max(...found, range?.last ?? 0);
@@ -80,13 +83,39 @@ function findRange({ disk, directory }: Place, found: readonly number[]): Segmen
     ...ranges.map((range) => rangePath(directory, range)),
     ...higherSegments.map((number) => segmentPath(directory, number)),
   ];
-  throw new EngineError(
+  throw severalCopies(directory, paths);
+}
+
+/**
+ * Throws if there are segments after the one that the file `newest` names, as a copy from before a restore leaves them.
+ * That file may be outdated after a crash or a rollback. Its segment is then gone, or the next one continues it.
+ */
+function refuseSegmentsAfterNewest({ disk, directory }: Place, numbers: readonly number[]): void {
+  if (numbers.length < 2) return;
+  const newest = readRangeNote(disk, directory, "newest")?.last;
+  if (newest === undefined || !numbers.includes(newest)) return;
+  const higher = numbers.filter((number) => number > newest).map((number) => segmentPath(directory, number));
+  if (higher.length === 0) return;
+  if (numbers.includes(newest + 1) && !isUnfinished(disk, directory, newest)) return;
+  throw severalCopies(directory, higher);
+}
+
+function severalCopies(directory: string, suspects: readonly string[]): EngineError {
+  return new EngineError(
     "corrupt",
     `${directory} has the segments of several copies, and it is unknown which are stale: ${
-      paths.join(", ")
+      suspects.join(", ")
     }; ` +
       `nothing was changed. To get rid of the stale files, ${COPY_AGAIN}`,
   );
+}
+
+/** Whether a segment does not have the size that the header of the next segment, which must exist, gives for it. */
+function isUnfinished(disk: Disk, directory: string, number: number): boolean {
+  const path = segmentPath(directory, number);
+  using next = disk.open(segmentPath(directory, number + 1));
+  const expectedBytes = readHeader(next)?.previousBytes ?? null;
+  return expectedBytes !== null && expectedBytes !== sizeOf(disk, path) && !wasDamaged(disk, path);
 }
 
 /** Returns the newest segment that makes all segments before it stale; null if there is none. */
@@ -113,13 +142,7 @@ function* recordsOf(place: Place, segment: number): Generator<JournalRecord, voi
 /** Throws if an older segment lacks its end. Without a range, it may as well be a stale copy as a damaged segment. */
 function refuseUnfinishedSegment(place: Place, numbers: readonly number[]): void {
   const { disk, directory } = place;
-  const isUnfinished = (number: number) => {
-    const path = segmentPath(directory, number);
-    using next = disk.open(segmentPath(directory, number + 1));
-    const expectedBytes = readHeader(next)?.previousBytes ?? null;
-    return expectedBytes !== null && expectedBytes !== sizeOf(disk, path) && !wasDamaged(disk, path);
-  };
-  const unfinished = numbers.slice(0, -1).findLast(isUnfinished);
+  const unfinished = numbers.slice(0, -1).findLast((number) => isUnfinished(disk, directory, number));
   if (unfinished === undefined) return;
   const range = rangePath(directory, { first: numbers[0]!, last: numbers.at(-1)! });
   const problem = `${segmentPath(directory, unfinished)} is incomplete; nothing was changed. ` +

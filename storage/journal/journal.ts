@@ -99,8 +99,10 @@ export class Journal extends Writer {
 
   /** Records that the segments up to `last` exist. A failure is harmless, because it leaves the range narrower. */
   #extendRange(last: number): void {
+    const { disk, directory, recordsRange, supersedes } = this.#options;
     try {
-      if (this.#options.recordsRange) this.#recordRange(last);
+      if (recordsRange) this.#recordRange(last);
+      if (supersedes) writeRangeNote(disk, directory, { first: last, last }, "newest");
     } catch (error) {
       throwIfBug(error);
     }

@@ -11,6 +11,9 @@
  * Copying a directory can drop that empty file, or leave the one of an older copy beside it. So the file `range`
  * repeats the range. Its name never changes, so each copy replaces it. It is not synced, and is read only then.
  *
+ * The manifest and the node's journal only have a note like this, in the file `newest`. Release 0.2.0 would enforce a
+ * range for them without updating it, so after a rollback it would miss the segments that it had removed itself.
+ *
  * @module
  */
 
@@ -20,9 +23,12 @@ import { decodeUtf8 } from "../util/bytes.ts";
 import { throwIfBug } from "../util/expected.ts";
 
 const NAME = /(?:^|\/)segments-(\d{1,10})-(\d{1,10})$/;
-/** The file `range` has its line twice, so that damage cannot turn it into another range. */
+/** A note has its line twice, so that damage cannot turn it into another range. */
 const NOTE = /^(\d{10})-(\d{10})\n\1-\2\n$/;
 const NOTE_BYTES = 44;
+
+/** The files that hold a range as text: `range` in a store's log, and `newest` in the other journals. */
+export type NoteName = "range" | "newest";
 
 export function isRangeFile(path: string): boolean {
   return NAME.test(path);
@@ -54,20 +60,25 @@ export function writeRange(disk: Disk, directory: string, first: number, last: n
   for (const old of earlier) if (old !== path) disk.rename(old, path);
 }
 
-/** Repeats the range in the file `range`. Ignores a failure, because a full disk must not stop a segment's removal. */
-export function writeRangeNote(disk: Disk, directory: string, { first, last }: SegmentRange): void {
+/** Writes the range to a note. Ignores a failure, because a full disk must not stop a segment's removal. */
+export function writeRangeNote(
+  disk: Disk,
+  directory: string,
+  { first, last }: SegmentRange,
+  name: NoteName = "range",
+): void {
   const line = [first, last].map((number) => String(number).padStart(10, "0")).join("-");
   try {
-    writeMarker(disk, `${directory}/range`, `${line}\n${line}`);
+    writeMarker(disk, `${directory}/${name}`, `${line}\n${line}`);
   } catch (error) {
     throwIfBug(error);
   }
 }
 
-/** Returns the range in the file `range`; null if that file is missing or damaged. @throws {DiskError} */
-export function readRangeNote(disk: Disk, directory: string): SegmentRange | null {
-  if (!disk.exists(`${directory}/range`)) return null;
-  using file = disk.open(`${directory}/range`);
+/** Returns the range in a note; null if that file is missing or damaged. @throws {DiskError} */
+export function readRangeNote(disk: Disk, directory: string, name: NoteName = "range"): SegmentRange | null {
+  if (!disk.exists(`${directory}/${name}`)) return null;
+  using file = disk.open(`${directory}/${name}`);
   const bytes = new Uint8Array(NOTE_BYTES);
   file.read(bytes, 0);
   const match = NOTE.exec(decodeUtf8(bytes));

@@ -7,8 +7,10 @@ import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { type EngineName, ENGINES } from "../../../storage/engine/engines.ts";
 import type { DiskSnapshot } from "../../../storage/env/simulated/disk.ts";
+import { parentOf } from "../../../storage/env/tree_disk.ts";
 import * as segmentsModule from "../../../storage/journal/current_segments.ts";
 import * as rangeModule from "../../../storage/journal/segment_range.ts";
+import { equalBytes } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { BACKUP, backUp, lose, putBack } from "../helpers/backups.ts";
@@ -137,7 +139,56 @@ function copyAcrossReset(engine: EngineName): Promise<void> {
   });
 }
 
+/**
+ * Backs a node up, lets it run, restores it, and lets it run again. Then starts it on the files of each moment after
+ * the restore, copied over those of each moment before. Returns the folders in which a refusal has named stale files.
+ */
+async function sweepAcrossRestore(engine: EngineName): Promise<string[]> {
+  const folders = new Set<string>();
+  const misleading: string[] = [];
+  await withPast({ engine }, async (stage, past) => {
+    const disk = stage.world.disk(NODE);
+    await backUp(stage, 0);
+    const before = await recordMoments(stage, new Map(past));
+    await stage.cluster.start(0);
+    lose(stage, 0);
+    await putBack(stage, 0, false);
+    const after: Moment[] = [{ files: disk.snapshot(), acknowledged: past }];
+    await stage.cluster.start(0);
+    after.push(...await recordMoments(stage, new Map(past)));
+    for (const [second, { files, acknowledged }] of after.entries()) {
+      for (const [first, older] of before.entries()) {
+        const pair = `restored moment ${second} over moment ${first}`;
+        const copy = copyOver(older.files, files);
+        disk.restore(copy);
+        const refusal = await tryStart(stage);
+        if (refusal === null) {
+          assertEquals(await findWrongKeys(stage, acknowledged), [], `${pair} has wrong keys`);
+          assertEquals(await problemsOf(stage), ["under-replicated"], `${pair} is reported`);
+          await end(stage, "kill");
+          continue;
+        }
+        if (!/stale.*rsync --delete/.test(refusal)) misleading.push(`${pair}: ${refusal}`);
+        const named = segmentsOf(copy).filter((path) => refusal.includes(path));
+        assertEquals(named.filter((path) => files.has(path)), [], `${pair}: ${refusal}`);
+        const left = disk.snapshot();
+        assertEquals([...files.keys()].filter((path) => path.endsWith(".sst") && !left.has(path)), [], pair);
+        for (const path of named) folders.add(parentOf(path));
+      }
+    }
+  });
+  assertEquals(misleading, []);
+  return [...folders].sort();
+}
+
 for (const engine of ENGINES) {
+  Deno.test(`a restored directory that was copied over an older copy has its own keys, or names the stale files (${engine})`, async () => {
+    const folders = await sweepAcrossRestore(engine);
+    for (const folder of ["data/node", engine === "lsm" ? "data/lsm/manifest" : `data/${engine}`]) {
+      assert(folders.includes(folder), `no copy has stale files in ${folder}`);
+    }
+  });
+
   Deno.test(`a directory that was copied over an older copy opens with exactly its current keys (${engine})`, async () => {
     for (const drop of [keepAll, dropEmpty]) {
       assertEquals(await sweep(engine, drop), { opened: MOMENTS * (MOMENTS - 1) / 2, refused: 0 });
@@ -206,6 +257,30 @@ for (const engine of ENGINES) {
       assertEquals(await tryStart(stage), null);
     }));
 }
+
+Deno.test("a node opens if its files `newest` are outdated, as a release that does not write them leaves them", () =>
+  withPast({ engine: "lsm" }, async (stage, past) => {
+    const notesOf = (files: DiskSnapshot) => new Map([...files].filter(([path]) => path.endsWith("/newest")));
+    const outdated = notesOf(stage.world.disk(NODE).snapshot());
+    const { files, acknowledged } = (await recordMoments(stage, past)).at(-1)!;
+    for (const path of ["data/node/newest", "data/lsm/manifest/newest"]) {
+      assert(!equalBytes(files.get(path)!, outdated.get(path)!), `${path} has not changed`);
+    }
+    stage.world.disk(NODE).restore(copyOver(files, outdated));
+    assertEquals(await tryStart(stage), null);
+    assertEquals(await findWrongKeys(stage, acknowledged), []);
+  }));
+
+testWithSubstitutes(
+  "planted bug: the highest manifest always counts; a restored node opens older keys",
+  async () => {
+    substitute(rangeModule, (original) => ({
+      readRangeNote: (disk, directory, name) =>
+        directory.endsWith("/manifest") ? null : original.readRangeNote(disk, directory, name),
+    }));
+    await assertRejects(() => sweepAcrossRestore("lsm"), Error, "has wrong keys");
+  },
+);
 
 testWithSubstitutes("planted bug: stale segments are replayed; the sweep finds it", async () => {
   substitute(segmentsModule, (original) => ({
