@@ -3,8 +3,8 @@
  * (https://opentelemetry.io/docs/specs/otlp/#otlphttp). Deno has its own exporter, but it can only be switched on when
  * a process starts or when a binary is compiled.
  *
- * No request waits for the exporter. If the collector is too slow or cannot be reached, spans are dropped and counted.
- * If it asks for a retry, they are sent again after the pause that it names.
+ * No request waits for the exporter. If the collector cannot be reached, does not answer or asks for a retry, the spans
+ * are sent again after a pause. Spans that are given up are counted as dropped.
  */
 
 import type { Clock, Environment, Timer } from "../../storage/env/environment.ts";
@@ -23,8 +23,8 @@ const MAX_WAITING = 10_000;
 const TIMEOUT_MS = 5_000, LAST_TIMEOUT_MS = 1_000;
 /** The pause before a retry, if the collector does not ask for a longer one. */
 const BACKOFF: Backoff = { minMs: PERIOD_MS, maxMs: 30_000 };
-/** A batch is dropped after this many refusals in a row, because the collector may never accept one of its size. */
-const MAX_REFUSALS = 5;
+/** A batch is dropped after this many failures in a row, because the collector may never accept one of its size. */
+const MAX_FAILURES = 5;
 
 export interface TraceExportOptions {
   /** The collector's address: `http://HOST[:PORT]/PATH`, or the same with `https`. */
@@ -41,10 +41,12 @@ export class TraceExport {
   #timers: Pick<Clock, "after"> | null = null;
   #exported = 0;
   #dropped = 0;
-  /** How often in a row the collector has asked for a retry. */
-  #refusals = 0;
+  /** How often in a row a batch has failed in a way that allows a retry. */
+  #failures = 0;
   /** Nothing is sent before this time, on the monotonic clock. */
   #pausedUntil = -Infinity;
+  /** The end of the pause that the collector itself has asked for. Only that one also holds back the last spans. */
+  #askedUntil = -Infinity;
 
   constructor(readonly options: TraceExportOptions) {
     this.#url = new URL(options.endpoint);
@@ -67,11 +69,12 @@ export class TraceExport {
     this.#timers = null;
   }
 
-  /** Sends the last spans when the node stops, unless the collector has asked for a pause. */
+  /** Sends the last spans when the node stops, unless the collector has asked for a pause that is not over. */
   async close(): Promise<void> {
     this.options.tracer.onSpan = null;
     this.stop();
-    if (this.#waiting.length > 0 && this.#pauseMs() <= 0) await this.#send(LAST_TIMEOUT_MS);
+    const maySend = this.options.environment.clock.now() >= this.#askedUntil;
+    if (this.#waiting.length > 0 && maySend) await this.#send(LAST_TIMEOUT_MS);
     this.#dropped += this.#waiting.splice(0).length;
   }
 
@@ -101,12 +104,13 @@ export class TraceExport {
       const to = this.#url.origin + this.#url.pathname; // the rest of the address may contain a password
       log.warn(accepted > 0 ? "the trace collector reports a problem" : "traces cannot be sent", { to, why });
     }
-    if (retryAfterMs === undefined) this.#refusals = 0;
+    if (retryAfterMs === undefined) this.#failures = 0;
     else {
-      this.#pausedUntil = clock.now() + Math.max(retryAfterMs, backoffMs(BACKOFF, this.#refusals));
-      this.#refusals++;
+      this.#askedUntil = clock.now() + retryAfterMs;
+      this.#pausedUntil = clock.now() + Math.max(retryAfterMs, backoffMs(BACKOFF, this.#failures));
+      this.#failures++;
     }
-    const isRetried = this.#refusals % MAX_REFUSALS !== 0;
+    const isRetried = this.#failures % MAX_FAILURES !== 0;
     if (isRetried) {
       this.#waiting = spans.concat(this.#waiting);
       this.#dropped += this.#waiting.splice(MAX_WAITING).length;
@@ -125,7 +129,8 @@ export class TraceExport {
       const request = { method: "POST", headers: { "content-type": "application/json" }, body };
       return readVerdict(await fetch(this.#url.href, request, timeoutMs), spans.length, clock.wall());
     } catch (error) {
-      return { accepted: 0, why: error instanceof Error ? error.message : String(error) };
+      // OTLP asks for a retry if the connection fails, or ends without a response.
+      return { accepted: 0, why: error instanceof Error ? error.message : String(error), retryAfterMs: 0 };
     }
   }
 }

@@ -1,20 +1,21 @@
 import { fake } from "../../actors/runtime/testing/fake.ts";
 import { type Traced, Tracer } from "../../actors/runtime/tracing.ts";
-import type { Environment } from "../../storage/env/environment.ts";
+import { type Environment, NetworkError } from "../../storage/env/environment.ts";
 import { assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { TraceExport } from "./trace_export.ts";
 
 type Reply = Awaited<ReturnType<Environment["fetch"]>>;
 
 /** Exports to a collector that gives these replies, and then accepts everything. The clock begins at 1,000 ms. */
-function exportTo(...replies: Reply[]) {
+function exportTo(...replies: (Reply | NetworkError)[]) {
   const { environment, clock, lines } = fake();
   const tracer = new Tracer({ node: "n", process: "1", clock });
   /** The time and the number of spans of each request. */
   const posts: [number, number][] = [];
   const fetch: Environment["fetch"] = (_, { body }) => {
     posts.push([clock.now(), JSON.parse(body).resourceSpans[0].scopeSpans[0].spans.length]);
-    return Promise.resolve(replies.shift() ?? { status: 200 });
+    const reply = replies.shift() ?? { status: 200 };
+    return reply instanceof NetworkError ? Promise.reject(reply) : Promise.resolve(reply);
   };
   const traces = new TraceExport({
     endpoint: "http://a.invalid/",
@@ -82,6 +83,23 @@ Deno.test("a batch is dropped after five refusals with growing pauses, or after 
     await clock.advance(600_000);
     assertEquals([posts.map(([at]) => at), traces.status], [[...times], { exported: 0, dropped: 2 }]);
   }
+});
+
+Deno.test("after a refused or broken connection, or a timeout, the spans are sent again with growing pauses", async () => {
+  const errors = (["refused", "reset", "timeout"] as const).map((code) => new NetworkError(code, code));
+  const { clock, posts, traces, record } = exportTo(...errors);
+  record(2);
+  await clock.advance(600_000);
+  assertEquals(posts, [[2_000, 2], [3_000, 2], [5_000, 2], [9_000, 2]]);
+  assertEquals(traces.status, { exported: 2, dropped: 0 });
+});
+
+Deno.test("a stopping node sends its last spans, even if it is backing off after a refused connection", async () => {
+  const { clock, traces, record } = exportTo(new NetworkError("refused", "refused"));
+  record(2);
+  await clock.advance(1_500);
+  await traces.close();
+  assertEquals(traces.status, { exported: 2, dropped: 0 });
 });
 
 Deno.test("during a pause, at most 10,000 spans wait, and a stopping node drops them", async () => {

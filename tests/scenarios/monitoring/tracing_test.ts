@@ -181,7 +181,7 @@ Deno.test("traces: if the collector is unreachable, requests succeed, and droppe
   await cluster.run(async () => {
     await using client = await cluster.connect({ to: [0] });
     for (let n = 0; n < 200; n++) await client.put("k", "v", { context: (await client.get("k")).context });
-    await cluster.sleep(10_000);
+    await cluster.sleep(60_000); // until the retries have ended
     const { traces } = await client.admin("status", {});
     assertEquals(traces?.exported, 0);
     assert(traces!.dropped > 100, `${traces!.dropped} dropped`);
