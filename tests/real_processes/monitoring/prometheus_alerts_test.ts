@@ -83,7 +83,15 @@ const OUTAGES: readonly Case[] = [
   [{ ...members("1x35 stale"), 'up{job="other"}': UP }, { DenamoClusterDown: "critical" }],
 ];
 
+function refusals(command: string, values: string): Series {
+  return {
+    [`denamo_redis_refused_commands_total{instance="n0",command="${command}",reason="unsupported"}`]: values,
+  };
+}
+
 const HEALTHY: Series = {
+  ...refusals("XADD", "7x40"),
+  ...refusals("CLIENT MAINT_NOTIFICATIONS", "0+1x40"),
   ...members(UP),
   ...durations("request_duration", false),
   ...durations("event_loop_delay", false),
@@ -108,6 +116,10 @@ const SYMPTOMS: readonly Case[] = [
   [{ denamo_severity: "2x40" }, { DenamoRequestsFail: "critical" }],
   [{ denamo_severity: "1x40" }, { DenamoNeedsAttention: "warning" }],
   [{ 'denamo_requests_total{outcome="timeout"}': "0+20x40" }, { DenamoErrors: "critical" }],
+  [refusals("XADD", "7+1x40"), { DenamoRedisCommandsRefused: "warning" }],
+  [refusals("BLPOP", "_x35 1x5"), { DenamoRedisCommandsRefused: "warning" }],
+  // Prometheus has only just begun to scrape the node, so the refusals may be old.
+  [{ ...members("_x35 1x5"), ...refusals("XADD", "_x35 7x5") }, {}],
   [durations("request_duration", true), { DenamoSlow: "warning" }],
   [durations("event_loop_delay", true), { DenamoBusy: "warning" }],
   [{ denamo_shedding_load: "1x40" }, { DenamoOverloaded: "warning" }],
