@@ -56,7 +56,7 @@ Deno.test("health report: it shows the problem, its duration and the commands th
 
 Deno.test("status, cluster-state and health exit with 5 if the cluster cannot serve clients, and with 0 if it can", async () => {
   for (const [health, code] of [[HEALTHY, 0], [DEGRADED, 0], [FAILING, 5]] as const) {
-    const admin = { status: { health }, clusterState: {}, health };
+    const admin = { status: { health }, clusterState: { members: [] }, overview: { members: [] }, health };
     for (const command of ["status", "cluster-state", "health"]) {
       assertEquals(await run([command], new CliWorld({ admin })), code, `${command} ${health.severity}`);
     }

@@ -28,6 +28,7 @@ import { changeSecret, secretHolders } from "./secret_change.ts";
 import { NO_CALLS, top } from "./top.ts";
 import { Seeds } from "./seeds.ts";
 import type { NodeActor } from "../messages/directory.ts";
+import { OVERVIEW_FRESH_MS } from "../messages/overview.ts";
 import * as views from "./views.ts";
 
 /** A long timeout: changing a user account takes two requests to each member, and password hashing is slow. */
@@ -114,7 +115,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         status: () => views.status(self, health),
         health: async () => (await health.check({ asksOthers: true })).health,
         clusterState: async () => views.clusterState(self, await currentRing(self)),
-        overview: cached(clock, views.FRESH_MS, () => views.overview(self, reports)),
+        overview: cached(clock, OVERVIEW_FRESH_MS, () => views.overview(self, reports)),
         top: () => top(self),
         sampleCalls: ({ onlySlowest }) =>
           onlySlowest ? { ...NO_CALLS, slowest: options.slowCalls() } : options.sampleCalls(),
@@ -150,7 +151,7 @@ export function operator(options: OperatorOptions): NodeActor<OperatorActorProto
         changeSecret: (step) => changeSecret(options.secrets, () => secretHolders(self), clock, step),
         secretNames: () => options.secrets.names(),
         saveSecret: (step) => options.secrets.save(step),
-        summary: cached(clock, views.FRESH_MS, () => views.summary(self, health)),
+        summary: cached(clock, OVERVIEW_FRESH_MS, () => views.summary(self, health)),
         announceLoss: (_, from) => {
           if (from) health.onLossAnnounced(from.node);
         },

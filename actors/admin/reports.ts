@@ -10,19 +10,18 @@ import { worstFirst } from "../admin_rules/health_report.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import type { PartitionTransfer } from "../dynamo/ring/plan.ts";
 import type { ClusterState, MemberState } from "../messages/operator_protocol.ts";
-import type {
-  Flow,
-  MemberOverview,
-  NodeSummary,
-  Overview,
-  Rates,
-  ReportedProblem,
-  Sample,
+import {
+  type Flow,
+  type MemberOverview,
+  type NodeSummary,
+  type Overview,
+  OVERVIEW_MEMBERS,
+  type Rates,
+  type ReportedProblem,
+  type Sample,
 } from "../messages/overview.ts";
 
-/** The maximum number of members that are asked for a report at one time. In a larger cluster, they take turns. */
-const MAX_ASKED = 10;
-/** How long a member's report stays valid. This time is multiplied by ceil(number of members / `MAX_ASKED`). */
+/** How long a member's report stays valid. This time is multiplied by ceil(number of members / `OVERVIEW_MEMBERS`). */
 const STALE_MS = 20_000;
 /**
  * If a cluster has more members than this, samples omit the per-member figures, because a chart cannot show
@@ -48,7 +47,7 @@ export class Reports {
   choose(members: readonly MemberState[], nowMs: number): readonly NodeId[] {
     const askedAt = (id: NodeId) => this.#askedAt.get(id) ?? -Infinity;
     const chosen = members.filter(({ liveness }) => liveness !== "down").map(({ id }) => id)
-      .sort((a, b) => askedAt(a) - askedAt(b)).slice(0, MAX_ASKED);
+      .sort((a, b) => askedAt(a) - askedAt(b)).slice(0, OVERVIEW_MEMBERS);
     for (const id of chosen) this.#askedAt.set(id, nowMs);
     return chosen;
   }
@@ -69,7 +68,7 @@ export class Reports {
 
   /** Builds the overview of the cluster from the members' reports. `nowMs` is monotonic time, `wallMs` wall time. */
   overview(known: KnownCluster, nowMs: number, wallMs: number): Overview {
-    const staleMs = STALE_MS * Math.ceil(known.members.length / MAX_ASKED);
+    const staleMs = STALE_MS * Math.ceil(known.members.length / OVERVIEW_MEMBERS);
     const ids = new Set(known.members.map(({ id }) => id));
     for (const [id, { atMs }] of this.#last) {
       if (!ids.has(id) || nowMs - atMs > staleMs) this.#last.delete(id);

@@ -19,6 +19,11 @@ import {
 } from "../../storage/util/schema.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 
+/** An overview asks at most this many members for a report. In a larger cluster, they take turns. */
+export const OVERVIEW_MEMBERS = 10;
+/** A summary or overview is cached for this long, because many members or users may ask for it at once. */
+export const OVERVIEW_FRESH_MS = 900;
+
 /** The maximum number of distinct command names that a node counts per reason. Further names are counted as `other`. */
 export const MAX_INCOMPATIBILITIES = 32;
 const INCOMPATIBILITY_REASONS = [

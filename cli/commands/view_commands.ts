@@ -2,7 +2,11 @@ import { printable } from "../../storage/util/printable.ts";
 import type { Explanation, ReplicaExplanation } from "../../actors/admin_rules/explain_answer.ts";
 import type { ClusterState, MemberState, RingView } from "../../actors/messages/operator_protocol.ts";
 import type { HealthReport } from "../../actors/admin_rules/health_report.ts";
-import { command, JSON_FLAG, show, WHERE } from "../common/command.ts";
+import type { NodeId } from "../../actors/dynamo/object/ids.ts";
+import { OVERVIEW_FRESH_MS, OVERVIEW_MEMBERS } from "../../actors/messages/overview.ts";
+import type { Client } from "../../net/client/client.ts";
+import { sleep } from "../../storage/env/sleep.ts";
+import { command, type Context, JSON_FLAG, show, WHERE } from "../common/command.ts";
 import { optional, withDefault } from "../common/flags.ts";
 import * as kind from "../common/kinds.ts";
 import { connectTo } from "../common/node_client.ts";
@@ -12,33 +16,58 @@ import { exitCodeOf, HEALTH_EXIT, showHealth } from "./health.ts";
 
 export const clusterState = command({
   name: "cluster-state",
-  summary: "Show the cluster's members and which of them are alive, as one node sees it",
+  summary: "Show the cluster's members, their versions and which of them are alive, as one node sees it",
   details: HEALTH_EXIT,
   examples: ["cluster-state -p 3001", "cluster-state --json"],
   flags: { ...WHERE, ...JSON_FLAG },
   async run(flags, context) {
     await using client = await connectTo(flags, context);
     const [seen, health] = await Promise.all([client.admin("clusterState", {}), client.admin("health", {})]);
-    show(flags, context, { ...seen, health }, showClusterState);
+    const versions = await askVersions(client, seen.members.length, context);
+    const members = seen.members.map((member) => ({ ...member, version: versions.get(member.id) ?? null }));
+    show(flags, context, { ...seen, members, health }, showClusterState);
     return exitCodeOf(health);
   },
 });
 
-export function showClusterState(
-  state: ClusterState & { readonly health: HealthReport },
-  paint: Paint,
-): string {
+/** Returns the release that each member has just reported. Members that are down or silent are left out. */
+async function askVersions(
+  client: Pick<Client, "admin">,
+  memberCount: number,
+  context: Context,
+): Promise<Map<NodeId, string>> {
+  // Each new overview asks the next few members, and remembers the earlier reports.
+  for (let asked = OVERVIEW_MEMBERS; asked < memberCount; asked += OVERVIEW_MEMBERS) {
+    await client.admin("overview", {});
+    await sleep((await context.environment()).clock, OVERVIEW_FRESH_MS + 50);
+  }
+  const { members } = await client.admin("overview", {});
+  const versions = new Map<NodeId, string>();
+  for (const { id, summary, overdueMs } of members) {
+    if (summary !== null && overdueMs === undefined) versions.set(id, summary.version);
+  }
+  return versions;
+}
+
+/** What `cluster-state` shows. The version of a member that does not answer is null. */
+export interface ShownClusterState extends ClusterState {
+  readonly members: readonly (MemberState & { readonly version: string | null })[];
+  readonly health: HealthReport;
+}
+
+export function showClusterState(state: ShownClusterState, paint: Paint): string {
   const rows = state.members.map((member) => [
     liveness(member.liveness, paint) + (member.isStaged ? ", staged" : "") +
     (member.replaces === undefined ? "" : `, replaces ${brief(member.replaces)}`),
     brief(member.id),
     member.address,
     member.zone,
+    member.version ?? "",
     String(member.owns),
     String(member.incarnation),
     member.silentMs === 0 ? "" : duration(member.silentMs),
   ]);
-  const headings = ["", "node", "address", "zone", ">partitions", ">incarnation", "last heard"];
+  const headings = ["", "node", "address", "zone", "version", ">partitions", ">incarnation", "last heard"];
   const health = showHealth(state.health, paint);
   return `${health}\n${clusterInWords(state, paint)}\n\n${table(paint, headings, rows)}`;
 }
