@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../mod.ts";
-import { PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
+import { OLDEST_MINOR, PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
 import { denamo, ROOT, Scratch, until } from "../real_processes/helpers/harness.ts";
 import { Counters } from "./counters.ts";
 import { Customers } from "./customers.ts";
@@ -82,13 +82,14 @@ async function untilHealthy(fleet: Fleet, place: NodeNumber): Promise<void> {
   });
 }
 
-/** Throws unless the code at `root` has the checkout's major version. Otherwise the nodes would refuse each other. */
+/** Throws unless the code at `root` shares a protocol version with the checkout, which the nodes need to connect. */
 async function checkProtocol(commit: string, root: URL): Promise<void> {
   const { major } = PROTOCOL_VERSION;
   const module = new URL("storage/util/protocol_version.ts", root);
-  if (existsSync(module) && (await import(module.href)).PROTOCOL_VERSION.major === major) return;
+  const theirs = existsSync(module) ? (await import(module.href)).PROTOCOL_VERSION : null;
+  if (theirs?.major === major && theirs.minor >= OLDEST_MINOR) return;
   throw new Error(
-    `--from ${commit}: this commit does not speak protocol ${major}, so it has no rolling upgrade`,
+    `--from ${commit}: this commit does not speak protocol ${major}.${OLDEST_MINOR}, so it has no rolling upgrade`,
   );
 }
 
