@@ -113,9 +113,9 @@ export class ObjectStore extends Records {
     if (!answer.ok) return waiters.forEach((waiter) => this.answerWrite(waiter, answer));
     const stored = new Map<NodeId, number[]>();
     for (const waiter of waiters) {
-      const { correlationId, from, span, term } = waiter;
+      const { correlationId, from, span, term, hasUnseen } = waiter;
       if (term !== undefined) {
-        this.answerWrite(waiter, { ok: true, term });
+        this.answerWrite(waiter, { ok: true, term, hasNoUnseen: !hasUnseen });
         continue;
       }
       span?.end();

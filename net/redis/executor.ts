@@ -34,7 +34,8 @@ function decideStep(
   const { protocol, seed, mayWrite, mayEndEarly, inputs = [] } = change;
   const calls = decodeCalls(change.calls);
   if (calls === null) throw new ImpossibleChange("bad-request", "the encoded Redis commands are malformed");
-  const keys = [[name, current] as const, ...inputs.map((input) => [input.name, input.held] as const)];
+  const found = current !== null && hasSiblings ? { ...current, hasConflict: true } as const : current;
+  const keys = [[name, found] as const, ...inputs.map((input) => [input.name, input.held] as const)];
   const space = new KeySpace({ keys, nowMs, seed, mayWrite, mayEndEarly, runScript, maxWork });
   try {
     const answer = encodeEntries(runStep(space, calls, protocol as 2 | 3));

@@ -13,6 +13,7 @@ import { redisTypeOf } from "../../storage/collections/key_value.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { bulk, type EncodedReply, type RedisReply, ReplyError } from "./datatypes/reply.ts";
 import { type DataCommand, type DataCommands, keysOf } from "./datatypes/command.ts";
+import { conflictError } from "./datatypes/key_space.ts";
 import { DATA_GROUPS } from "./datatypes/step.ts";
 import { checkPairs } from "./datatypes/string_commands.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
@@ -82,11 +83,11 @@ async function countAll(client: CommandClient, keys: Arguments): Promise<number>
 }
 
 function getAll(client: CommandClient, keys: Arguments): Promise<(Uint8Array | null)[]> {
-  return gather(
-    keys,
-    (key) =>
-      readAs(client, key, (found) => found && redisTypeOf(found) === "string" ? found.value : null, MGET),
-  );
+  return gather(keys, async (key) => {
+    const found = await readAs(client, key, (found) => found, MGET);
+    if (found?.hasConflict) throw conflictError();
+    return found && redisTypeOf(found) === "string" ? found.value : null;
+  });
 }
 
 const setAll = inSteps(async (client, words) => {

@@ -10,7 +10,13 @@ import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
 import type { Arguments } from "./datatypes/arguments.ts";
 import { Entries } from "../../storage/collections/entries.ts";
-import { KeySpace, StepAborted, type StepSetting } from "./datatypes/key_space.ts";
+import {
+  conflictError,
+  type FoundValue,
+  KeySpace,
+  StepAborted,
+  type StepSetting,
+} from "./datatypes/key_space.ts";
 import { expiryOf, type KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { findDataCommand, runStep } from "./datatypes/step.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
@@ -21,8 +27,7 @@ import { runScript } from "./lua/engine.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { gather, replyBytesOf } from "./gather.ts";
-import { winningValue } from "../../actors/dynamo/object/conflicts.ts";
-import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
+import { type Shown, winningValue } from "../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { bulk, EncodedReply, ReplyError } from "./datatypes/reply.ts";
 import type { RedisCommand } from "./resp_command.ts";
@@ -96,6 +101,11 @@ export function distinct(keys: Arguments): Arguments {
 /** Keys with their values. Null: the key does not exist. */
 export type FoundKeys = StepSetting["keys"];
 
+function foundIn(shown: Shown): FoundValue | null {
+  const winner = winningValue(shown);
+  return winner !== null && shown.values.length > 1 ? { ...winner, hasConflict: true } : winner;
+}
+
 /** Reads each key on its own. @throws {ReplyError} if the values are too large together */
 export async function readAll(
   client: CommandClient,
@@ -143,7 +153,7 @@ export async function watch(
   hold?: MemoryReservation,
 ) {
   const outcome = await readUnsealed(client.server.kv, client.user, storedKeyOf(key, database), client, hold);
-  const found = winningValue(outcome);
+  const found = foundIn(outcome);
   const watched: WatchedVersion = { context: outcome.context.slice(), exists: found !== null };
   return { found, watched };
 }
@@ -155,7 +165,7 @@ export async function watch(
 export function readAs<T>(
   client: CommandClient,
   key: Uint8Array,
-  shown: (found: SiblingValue | null) => T,
+  shown: (found: FoundValue | null) => T,
   calls?: readonly Arguments[],
   keepsValue = true,
 ): Promise<T> {
@@ -171,7 +181,7 @@ export function readAs<T>(
       answer(outcome) {
         if (!outcome.ok) return reject(new RequestFailed(outcome));
         onRead?.(key, outcome.context.slice());
-        const found = winningValue(outcome);
+        const found = foundIn(outcome);
         if (found === null) client.server.misses++;
         else client.server.hits++;
         resolve(shown(found));
@@ -381,8 +391,9 @@ function checkStepSize(callsBytes: number, inputs: FoundKeys = []): void {
   );
 }
 
-/** Strips a read result down to its value, expiry and content type. */
-function asKeyValue(found: KeyValue): KeyValue {
+/** Strips a read result down to its value, expiry and content type. @throws {ReplyError} on a conflict */
+function asKeyValue(found: FoundValue): KeyValue {
+  if (found.hasConflict) throw conflictError();
   const { value, contentType } = found;
   return { value, ...expiryOf(found), ...(contentType !== undefined && { contentType }) };
 }

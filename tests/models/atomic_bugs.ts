@@ -8,6 +8,7 @@ import * as changeModule from "../../actors/dynamo/atomic/change.ts";
 import * as draftModule from "../../actors/dynamo/atomic/draft.ts";
 import * as leaderModule from "../../actors/dynamo/atomic/leader.ts";
 import * as readingModule from "../../actors/dynamo/atomic/reading.ts";
+import * as unseenModule from "../../actors/dynamo/atomic/unseen.ts";
 import * as conflictsModule from "../../actors/dynamo/object/conflicts.ts";
 import { encodeContext } from "../../actors/dynamo/object/context.ts";
 import * as mergeModule from "../../actors/dynamo/object/merge.ts";
@@ -147,6 +148,8 @@ export const MODEL_BUGS: readonly ModelBug[] = [
     })),
   bug("every change counts as blind", "blindFaults", 2, () =>
     substitute(changeModule, () => ({ isBlind: () => true }))),
+  bug("a replica does not report the put that a blind SET has missed", "blindBesidePlain", 1, () =>
+    substitute(unseenModule, () => ({ holdsUnseen: () => false })), "a put survives a SET"),
   bug("a batch that writes nothing skips the read", "blindSets", 21, () =>
     substituteMethod(batchModule.ChangeBatch.prototype, "overwrites", () => () => true)),
 

@@ -145,5 +145,5 @@ Deno.test("leader's write: a replica that is too busy gets the version again, an
   assertEquals(reply(B, { ok: false, code: "overloaded", definite: true }), undefined);
   sent.length = 0;
   operation.onTick(250);
-  assertEquals([sent, reply(B, wrote())], [["atomic write b2"], { ok: true }]);
+  assertEquals([sent, reply(B, wrote())], [["atomic write b2"], { ok: true, hasUnseen: true }]);
 });

@@ -27,6 +27,7 @@ import {
 } from "../../messages/coordinator_protocol.ts";
 import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/reading.ts";
 import { laterTerm } from "../../dynamo/atomic/term.ts";
+import { mayAwaitRemoval } from "../../dynamo/atomic/unseen.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 /**
@@ -221,6 +222,7 @@ export class GetOperation implements Operation<GetResult> {
    */
   #isFinal(nowMs: number | null): boolean {
     const reading = summarizeRead(this.#read, this.#term);
+    if (reading.object !== null && mayAwaitRemoval(reading.object)) return false;
     return isFinal(reading) && nowMs !== null && !needsTombstone(reading.object, nowMs);
   }
 

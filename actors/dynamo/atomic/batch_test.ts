@@ -160,8 +160,14 @@ Deno.test("batch: a caller's context covers neither later changes of the batch n
     "put",
   ]]);
   assertEquals(single.successes.map(({ context }) => matches(single.object, context)), [false, false, true]);
-  const { object, successes } = run(merge(put(null, "other"), put(null, "5")), ADD, READ);
+  const { object, successes } = run(merge(put(null, "other"), put(null, null)), ADD, READ);
   assertEquals(successes.map((success) => overwrite(object, success)), [["other", "put"], ["put"]]);
+});
+
+Deno.test("batch: an increment of a key with two values fails, and changes nothing", () => {
+  const both = merge(put(null, "4"), put(null, "5"));
+  const { object, outcomes: [outcome] } = run(both, ADD);
+  assertEquals([object, !outcome!.ok && outcome!.code], [both, "too-many-siblings"]);
 });
 
 Deno.test("batch: it leaves further changes to the next batch before the copies of a large value fill the memory", () => {

@@ -78,7 +78,7 @@ Deno.test("with IFEQ, a set and a delete write only if the key has exactly this 
   const EMPTY = { value: encodeUtf8("") };
   for (const line of ["SET k new", "DELEX k"]) {
     const writes = (expected: string, current: KeyValue | null) =>
-      decide(commands(`${line} IFEQ ${expected}`), current, { hasSiblings: true }).next !== undefined;
+      decide(commands(`${line} IFEQ ${expected}`), current).next !== undefined;
     assertEquals([writes("old", OLD), writes("", EMPTY)], [true, true]);
     assertEquals([writes("ol", OLD), writes("", OLD), writes("", null)], [false, false, false]);
   }

@@ -12,7 +12,7 @@ import { shownValues, winningValue } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import type { StoredObject } from "../object/object.ts";
 import { type BatchKey, ChangeBatch, type ChangeSuccess } from "./batch.ts";
-import type { AtomicChange } from "./change.ts";
+import { type AtomicChange, CONFLICT } from "./change.ts";
 import { createChange } from "./draft.ts";
 import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, rewrite, termNumber, textsOf } from "./testing/versions.ts";
@@ -113,36 +113,48 @@ Deno.test("watched: a damaged context is refused", () => {
   assertEquals(run(null, [step]), { object: null, isWritten: false, replies: ["bad-context"] });
 });
 
-Deno.test("only a command that overwrites or deletes the key replaces a sibling that it has not seen", () => {
-  /** Whether the value of an older `put` outlives a step on the value that `first` has made. */
-  const keepsOlder = ([first, ...lines]: readonly string[]) => {
-    const older = put(null, "older");
-    const { value, contentType } = after(null, first!).siblings[0]!;
-    const both = merge(older, put(null, "", { value, ...(contentType && { contentType }) }));
-    const { object, isWritten } = run(both, [commands(...lines)]);
-    assert(isWritten, `${lines}`);
-    return textsOf(shownValues(object!, () => NOW_MS).values).includes("older");
+Deno.test("on a key with two values, a command that needs the value fails, and an overwrite replaces both", () => {
+  const beside = (line: string) => {
+    const { value, contentType } = after(null, line).siblings[0]!;
+    return merge(put(null, "older"), put(null, "", { value, ...(contentType && { contentType }) }));
   };
-  const keeping = [
-    ...["APPEND k 1", "SETRANGE k 0 2", "INCR k", "SETBIT k 0 1", "EXPIRE k 9", "GETEX k EX 9"].map((
-      line,
-    ) => ["SET k 1", line]),
-    ...["EXPIRE k 0", `PEXPIREAT k ${NOW_MS}`, "GETEX k PXAT 1"].map((line) => ["SET k 1", line]),
-    ...["HSET k g 1", "HINCRBY k f 1", "EXPIRE k 9", "HDEL k f"].map((line) => ["HSET k f 1", line]),
-    ["HSET k f 1", "HDEL k f", "SADD k m"],
-    ["SADD k m", "SPOP k"],
-    ["ZADD k 1 m", "ZREM k m"],
-    ["RPUSH k a", "LTRIM k 1 0"],
-  ];
-  const replacing = [
-    ...["SET k 2 XX", "SET k 2 KEEPTTL", "SET k 2 PXAT 1", "GETSET k 2", "GETDEL k", "DEL k"].map((
-      line,
-    ) => ["SET k 1", line]),
-    ["HSET k f 1", "DEL k", "HSET k f 1"],
-    ["SADD k m", "SUNIONSTORE k k"],
-  ];
-  assertEquals(keeping.filter((lines) => !keepsOlder(lines)), []);
-  assertEquals(replacing.filter(keepsOlder), []);
+  const needingValue = {
+    "SET k 1": [
+      ...[
+        "GET k",
+        "MGET k",
+        "STRLEN k",
+        "APPEND k 1",
+        "SETRANGE k 0 2",
+        "INCR k",
+        "SETBIT k 0 1",
+        "GETDEL k",
+      ],
+      ...["GETSET k 2", "SET k 2 GET", "SET k 2 KEEPTTL", "SET k 2 IFEQ 1", "GETEX k EX 9", "PFADD k a"],
+      ...["TTL k", "EXPIRE k 9", "EXPIRE k 0", "PERSIST k"],
+    ],
+    "HSET k f 1": ["HGET k f", "HSET k g 1", "HDEL k f", "HLEN k"],
+    "SADD k m": ["SPOP k", "SUNIONSTORE k k", "SORT k ALPHA"],
+    "ZADD k 1 m": ["ZREM k m", "ZUNION 1 k"],
+    "RPUSH k a": ["LTRIM k 1 0", "LRANGE k 0 -1"],
+  };
+  for (const [first, lines] of Object.entries(needingValue)) {
+    for (const line of lines) {
+      const { isWritten, replies } = run(beside(first), [line]);
+      assertEquals([isWritten, replies[0]], [false, `-ERR ${CONFLICT}`], line);
+    }
+  }
+  const both = beside("SET k 1");
+  assertEquals(run(both, ["EXISTS k", "TYPE k", "SETNX k 2"]).replies, [":1", "+string", ":0"]);
+  const left = (...lines: string[]) =>
+    textsOf(shownValues(run(both, [commands(...lines)]).object!, () => NOW_MS).values);
+  assertEquals([left("SET k 2"), left("SET k 2 XX"), left("DEL k")], [["2"], ["2"], []]);
+  assertEquals([left("SET k 2", "INCR k"), left("DEL k", "APPEND k a")], [["3"], ["a"]]);
+});
+
+Deno.test("a command that starts a new value keeps a put that a delete has not seen", () => {
+  const { object } = run(merge(put(null, "older"), put(null, null)), ["APPEND k new"]);
+  assertEquals(textsOf(shownValues(object!, () => NOW_MS).values), ["new", "older"]);
 });
 
 Deno.test("a collection that becomes empty is deleted, with its type and its time to live", () => {
@@ -155,7 +167,7 @@ Deno.test("a collection that becomes empty is deleted, with its type and its tim
 
 Deno.test("without `mayWrite`, a step reads, and each command that writes is refused", () => {
   const step = { ...commands("SET k x", "DEL k", "EXPIRE k 0", "GETEX k EX 9", "GET k"), mayWrite: false };
-  const { isWritten, replies } = run(merge(put(null, "older"), put(null, "v")), [step]);
+  const { isWritten, replies } = run(put(null, "v"), [step]);
   assertEquals([isWritten, replies[0]!.replaceAll(/-NOPERM[^,]*/g, "no")], [false, "no, no, no, no, $1 v"]);
 });
 
@@ -196,14 +208,11 @@ Deno.test("FAULTS 85: an aborted step leaves no trace, and the other changes of 
   assertEquals(replies, [":1", "bad-request", "too-large", ":2"]);
   assertEquals(run(object, ["LRANGE k 0 -1"]).replies, ["*2 $1 a $1 b"]);
 
-  // The aborted steps change a string in place, and would replace all siblings.
-  const both = merge(put(null, "older"), put(null, "abc"));
+  // The aborted steps change a string in place, and delete it.
+  const held = put(null, "abc");
   const aborted = ["SETRANGE k 0 x", "DEL k"].map((line) => commands(line, "GET other"));
-  assertEquals(textsOf(run(both, ["APPEND k d", ...aborted, "APPEND k e"]).object!.siblings), [
-    "abcde",
-    "older",
-  ]);
-  assertEquals(textsOf(both.siblings), ["abc", "older"]);
+  assertEquals(textsOf(run(held, ["APPEND k d", ...aborted, "APPEND k e"]).object!.siblings), ["abcde"]);
+  assertEquals(textsOf(held.siblings), ["abc"]);
 });
 
 Deno.test("an error of one command does not undo the other commands of its step", () => {

@@ -9,6 +9,7 @@ import {
   option,
   optional,
   rest,
+  since,
   struct,
   u32,
   u64,
@@ -97,11 +98,17 @@ export const WRITE_REFUSALS = [
 export type WriteRefusal = typeof WRITE_REFUSALS[number];
 
 /**
+ * Set in the acknowledgement of a leader's write, unless the replica holds a sibling that the leader has not seen
+ * (`actors/dynamo/atomic/unseen.ts`). An older replica never sets it, and so counts as holding one.
+ */
+const hasNoUnseen = since(2, option(2), undefined);
+
+/**
  * A replica's answer to a write. If `ok` is true, the write is as durable as the setting `storage.sync` demands. If
  * `definite` is true, the write was certainly not stored.
  */
 export const writeAnswer = variants(
-  struct({ ok: constant(true), ...termed }),
+  struct({ ok: constant(true), ...termed, hasNoUnseen }),
   ...WRITE_REFUSALS.map((code) =>
     struct({ ok: constant(false), code: constant(code), flags: u8, definite: flag(1), epoch })
   ),

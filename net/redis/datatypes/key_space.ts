@@ -15,6 +15,7 @@ import {
   type CollectionType,
   redisTypeOf,
 } from "../../../storage/collections/key_value.ts";
+import { CONFLICT } from "../../../actors/dynamo/atomic/change.ts";
 import { expiryOf, type KeyValue } from "../../../actors/dynamo/object/key_value.ts";
 import type { FailureCode } from "../../../actors/dynamo/quorum/failure.ts";
 import { type RedisReply, ReplyError, WRONG_TYPE } from "./reply.ts";
@@ -43,10 +44,18 @@ export interface ScriptCall {
 /** Runs a script to its end. It passes the script's commands to `runCommand`. @throws {StepAborted} */
 export type ScriptRunner = (script: ScriptCall, space: KeySpace) => RedisReply;
 
+/** The winning value of a key. `hasConflict` is set if the key has other values, so that no command may use it. */
+export type FoundValue = KeyValue & { readonly hasConflict?: true };
+
+/** The error of a command that depends on the value of a key with several values. */
+export function conflictError(): ReplyError {
+  return new ReplyError(`ERR ${CONFLICT}`);
+}
+
 /** The inputs of a step, apart from the arguments of its commands. */
 export interface StepSetting {
   /** The keys that the step may use, with their values. Null: the key does not exist. */
-  readonly keys: readonly (readonly [name: Uint8Array, value: KeyValue | null])[];
+  readonly keys: readonly (readonly [name: Uint8Array, value: FoundValue | null])[];
   /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
   readonly nowMs: number | null;
   /** The seed for the random choices of commands such as SPOP, from 0 to 2^32 - 1. */
@@ -136,12 +145,12 @@ export class KeyState {
   /** Whether a command such as SET or DEL has replaced the whole key, including any siblings from non-atomic writes. */
   isOverwritten = false;
   /** The key's encoded value. Its bytes are out of date while the decoded collection, `#opened`, has changes. */
-  #held: KeyValue | null;
+  #held: FoundValue | null;
   #opened: CollectionOf<CollectionType> | null = null;
   /** The backing buffer of a string that is modified in place. It holds the string, followed by zeros. */
   #buffer: Uint8Array | null = null;
 
-  constructor(readonly space: KeySpace, readonly name: Uint8Array, held: KeyValue | null) {
+  constructor(readonly space: KeySpace, readonly name: Uint8Array, held: FoundValue | null) {
     this.#held = held;
   }
 
@@ -155,6 +164,7 @@ export class KeyState {
 
   /** When the key expires, in milliseconds since the Unix epoch; undefined if it never does. */
   get expiresMs(): number | undefined {
+    this.#refuseConflict();
     return this.#held?.expiresMs;
   }
 
@@ -165,6 +175,7 @@ export class KeyState {
 
   /** Returns the whole value; null if the key does not exist. The bytes of a string are valid until it changes. */
   value(): KeyValue | null {
+    this.#refuseConflict();
     if (!this.exists) return null;
     const held = this.#held!;
     return this.#opened?.entries.isChanged ? { ...held, value: this.#opened.entries.encode() } : held;
@@ -172,6 +183,7 @@ export class KeyState {
 
   /** Returns the key's string; null if the key does not exist. @throws {ReplyError} if the key is a collection */
   string(): Uint8Array | null {
+    this.#refuseConflict();
     if (!this.exists) return null;
     if (this.type !== "string") throw new ReplyError(WRONG_TYPE);
     return this.#held!.value;
@@ -183,6 +195,7 @@ export class KeyState {
    * @throws {ReplyError} if the key has another type
    */
   collection<T extends CollectionType>(type: T): CollectionOf<T> {
+    this.#refuseConflict();
     if (this.exists && this.type !== type) throw new ReplyError(WRONG_TYPE);
     if (!this.exists) {
       this.settle();
@@ -244,6 +257,7 @@ export class KeyState {
    * Sets the expiry time of an existing key. Undefined means never; a time that is not in the future deletes the key.
    */
   expire(expiresMs: number | undefined): void {
+    this.#refuseConflict();
     const { expiresMs: _, ...held } = this.#held!;
     if (expiresMs === undefined) this.#held = held;
     else if (expiresMs > this.space.nowMs) this.#held = { ...held, expiresMs };
@@ -277,6 +291,11 @@ export class KeyState {
         `the ${this.type} would have ${sizeBytes} bytes, ${limit}; ${advice}`,
       );
     }
+  }
+
+  /** @throws {ReplyError} if the key has several values. Its existence, type and size are those of the winner. */
+  #refuseConflict(): void {
+    if (this.#held?.hasConflict) throw conflictError();
   }
 
   #attributes(): Omit<KeyValue, "value"> {

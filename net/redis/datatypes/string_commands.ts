@@ -67,8 +67,8 @@ function set(key: KeyState, [value, ...words]: Arguments): RedisReply {
   const expiry: Expiry = time ? { expiresMs: parseExpiry(key.space, "set", time) } : {};
   const old = wantsOld ? key.string() : null;
   const isMet = expected ? isExpected(key, expected) : !condition || key.exists === (condition === "xx");
-  const { expiresMs } = key;
-  if (isMet) key.overwrite({ value: value!, ...expiry, ...(keepsExpiry && expiresMs && { expiresMs }) });
+  const expiresMs = keepsExpiry && key.expiresMs;
+  if (isMet) key.overwrite({ value: value!, ...expiry, ...(expiresMs && { expiresMs }) });
   if (wantsOld) return old;
   return isMet ? "OK" : null;
 }

@@ -103,6 +103,7 @@ test("Redis gets what a Redis client sees of native values, HTTP values, sibling
 
   const { code, err } = await goBack(fleet, target);
   assertEquals([code, err.split("\n")[0]], [8, "left out 2 siblings and 1 lock"]);
+  await client.set("siblings", "c"); // the winner, because the Redis port reads no key that has siblings
   assertEquals(await contentOf(target.redis, [0]), await contentOf(redis, [0]));
   assertEquals(await target.redis.mget("json", "counter", "page"), ['{"name":"ann"}', "5", "<p>"]);
 });

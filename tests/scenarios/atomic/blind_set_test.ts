@@ -131,14 +131,14 @@ Deno.test("if the disks of the other owners hang, only the SETs of the first 300
     assertEquals(replies.map((reply) => reply.includes("may have taken effect")), [true, false]);
   }));
 
-for (const [verb, left] of [["put", ["last", "missed"]], ["set", ["last"]]] as const) {
-  Deno.test(`after a ${verb} that the leader's copy has missed, a blind SET leaves ${left.join(" and ")}`, () =>
+for (const [verb, roundTrips] of [["put", 3], ["set", 1]] as const) {
+  Deno.test(`a blind SET replaces a ${verb} that the leader's copy has missed`, () =>
     withLeader(async (stage) => {
       const { cluster, leader, followers, ask } = stage;
       const client = await cluster.connect({ to: followers });
       await behindLeader(stage, () => client[verb]("k", "missed"));
-      assertEquals(await ask(leader, "SET k last"), "OK in 1");
-      assertEquals((await client.get("k", { r: 3 })).texts().toSorted(), [...left]);
+      assertEquals(await ask(leader, "SET k last"), `OK in ${roundTrips}`);
+      assertEquals((await client.get("k", { r: 3 })).texts(), ["last"]);
       assertMatch(await ask(leader, "GET k"), /^last/);
     }));
 }

@@ -130,30 +130,23 @@ for (const end of ["DEL k", "PEXPIRE k 100"]) {
     }));
 }
 
-for (const [command, changed] of [["INCR k", "21"], ["EXPIRE k 1000", "20"], ["APPEND k 0", "200"]]) {
-  Deno.test(`${command} on a key with siblings of put changes the younger one, and leaves the other`, () =>
-    onAtomicStage({ nodes: 3 }, async (stage) => {
-      const { cluster, sleep } = stage;
-      const [client, redis] = [await cluster.connect(), await redisAt(stage, 0)];
-      const leader = (await replicasOf(client, "k"))[0]!;
-      for (const value of ["10", "20"]) await client.put("k", value, { w: 3 });
-      await redis.ask(command!);
-      const texts = async () => (await client.get("k", { linearizable: true })).texts().sort();
-      assertEquals([await texts(), await redis.ask("GET k")], [["10", changed], changed]);
-      // The next leader writes the winner again.
-      await cluster.stop(leader);
-      await client.increment("k", 0);
-      await cluster.heal();
-      await sleep(10_000);
-      assertEquals(await texts(), ["10", changed]);
-    }));
-}
+Deno.test("a new leader that writes the winner of two puts again keeps the other one", () =>
+  onAtomicStage({ nodes: 3 }, async ({ cluster, sleep }) => {
+    const client = await cluster.connect();
+    const leader = (await replicasOf(client, "k"))[0]!;
+    for (const value of ["10", "20"]) await client.put("k", value, { w: 3 });
+    await cluster.stop(leader);
+    assertEquals((await client.compareAndSet("k", "stale", { context: null })).isWritten, false);
+    await cluster.heal();
+    await sleep(10_000);
+    assertEquals((await client.get("k", { linearizable: true })).texts().sort(), ["10", "20"]);
+  }));
 
-Deno.test("if the changed one of two siblings expires, the other stays, also beside the next increment", () =>
+Deno.test("if the younger of two siblings expires, the other stays, also beside the next increment", () =>
   onAtomicStage({ nodes: 3 }, async (stage) => {
     const [client, redis] = [await stage.cluster.connect(), await redisAt(stage, 0)];
-    for (const value of ["10", "20"]) await client.put("k", value, { w: 3 });
-    assertEquals(await redis.ask("PEXPIRE k 500"), 1);
+    await client.put("k", "10", { w: 3 });
+    await client.put("k", "20", { w: 3, ttlMs: 500 });
     for (const waitMs of [600, 60_000]) {
       await stage.sleep(waitMs);
       assertEquals([(await client.get("k")).texts(), await redis.ask("GET k")], [["10"], null]);
