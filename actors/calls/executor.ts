@@ -29,7 +29,8 @@ export interface CommandExecutor {
 /** Whether a change writes no new value, so that a node with a full disk may still make it. */
 export function needsNoSpace(change: AtomicChange, executor: CommandExecutor): boolean {
   if ("value" in change) return change.value === null;
-  if (change.kind !== "commands") return change.kind === "read";
+  if (change.kind === "part") return change.changes.every((inner) => needsNoSpace(inner, executor));
+  if (change.kind !== "commands") return change.kind !== "increment";
   return !decodeCalls(change.calls)?.some((words) => executor.needsSpace(words));
 }
 

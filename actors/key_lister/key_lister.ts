@@ -11,6 +11,8 @@
  * The Redis port asks for strict listings, which must agree with linearizable reads. They ask a majority of the owners,
  * whatever R is, and each key on which the owners disagree is then resolved by a linearizable read (`keepWinners`).
  *
+ * A key that a transaction holds is read on its own, when that transaction has ended (`held_entries.ts`).
+ *
  * Listings must not hold up other requests, however many clients list. So only a few are in flight, they ask the stores
  * for one slice of keys per turn of the event loop, and a long search ends its page early if other listings wait. A
  * large page of `list` is a large call (`actors/calls/large_calls.ts`): the owners first report only its size.
@@ -60,6 +62,7 @@ import {
 } from "../messages/listing_protocol.ts";
 import { type KeyRange, listRanges, rangeAt, rangesAfter } from "./range.ts";
 import { RangeReader, type RangeReaderOptions } from "./range_reader.ts";
+import { readHeldKeys } from "./held_entries.ts";
 import type { ReadTask } from "./owner_poll.ts";
 
 export interface KeyListerOptions extends RangeReaderOptions {
@@ -174,7 +177,12 @@ class KeyLister {
       if (found.next !== null) break;
     }
     const { clusterId } = this.options.ring();
-    const entries = found.keys.map(({ key, isAgreed, object, ...shown }) => {
+    const held = await readHeldKeys(this.context, found.keys, deadline);
+    if ("ok" in held) return held;
+    const entries = found.keys.flatMap(({ key, isAgreed, object, isHeld, ...shown }) => {
+      if (isHeld) {
+        return held.get(key)!.values.length === 0 ? [] : { key: clientKeyOf(key), ...held.get(key)! };
+      }
       const context = encodeContext(seenByReader(object, shown, isAgreed), key, clusterId);
       return { key: clientKeyOf(key), ...shown, context };
     });
@@ -237,7 +245,11 @@ class KeyLister {
       const covered = next.partition - from;
       maxLength = covered < length ? Math.max(1, covered) : Math.min(2 * maxLength, MAX_PARTITIONS);
     }
-    return { ok: true, keys: keys.map(listed), next: next.partition < end ? next : null };
+    // The scan may have used up its time, but a page that has been read is worth a short wait.
+    const held = await readHeldKeys(this.context, keys, Math.max(deadline, this.#now() + LIST_RETRY_FOR_MS));
+    if ("ok" in held) return held;
+    const existing = keys.filter(({ key, isHeld }) => !isHeld || held.get(key)!.values.length > 0);
+    return { ok: true, keys: existing.map(listed), next: next.partition < end ? next : null };
   }
 
   /** Returns the keys of the ranges for each partition of `span`, up to the first partition that was not read. */

@@ -3,6 +3,7 @@
 import { decodeObject } from "../dynamo/object/codec.ts";
 import { type Shown, shownValues } from "../dynamo/object/conflicts.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
+import { findIntent } from "../dynamo/object/intent.ts";
 import { merge } from "../dynamo/object/merge.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { chooseWinner } from "../dynamo/object/winner.ts";
@@ -36,10 +37,12 @@ export interface MergedKey {
 /** A key that exists, with the values that a reader gets. */
 export interface FoundKey extends Shown, Pick<MergedKey, "key" | "isAgreed"> {
   readonly object: StoredObject;
+  /** Set if the key has an intent. Whether it exists, and with which values, is then unknown until it is read. */
+  readonly isHeld?: true;
 }
 
 /** A stored key that a listing has found. */
-export type StoredName = Pick<ListedKey, "key" | "agreed">;
+export type StoredName = Pick<ListedKey, "key" | "agreed"> & Pick<FoundKey, "isHeld">;
 
 /** A part of an ordered list of keys. The next part begins after the key `next`; null if this is the last part. */
 export interface KeyBatch<K> {
@@ -122,13 +125,14 @@ export function first<K extends { readonly key: Uint8Array }>(
   return keys.length <= limit ? { keys, next } : { keys: keys.slice(0, limit), next: keys[limit - 1]!.key };
 }
 
-/** Merges the objects of each key, and drops deleted and expired keys. */
+/** Merges the objects of each key, and drops deleted and expired keys, unless a transaction holds them. */
 export function keepExisting(
   part: KeyBatch<MergedKey>,
   wallMs: () => number | null,
 ): KeyBatch<FoundKey> {
-  const keys = part.keys.flatMap(({ key, objects, isAgreed }) => {
+  const keys = part.keys.flatMap(({ key, objects, isAgreed }): FoundKey[] => {
     const object = objects.map(decodeObject).reduce((a, b) => merge(a, b));
+    if (findIntent(object.siblings)) return [{ key, isAgreed, object, values: [], isHeld: true }];
     const shown = shownValues(object, wallMs);
     return shown.values.length === 0 ? [] : [{ key, isAgreed, object, ...shown }];
   });
@@ -139,12 +143,14 @@ export function keepExisting(
  * Like {@link keepExisting}, but for a strict listing. Drops a key only if the owners agree that its winning version is
  * a delete or has expired. Merging differing responses is not enough, because the merge may show a write that reached
  * only one owner and never takes effect. So a key on which the owners disagree is kept, without `agreed`. The same
- * applies to a key with an expiry time while the cluster time is unknown.
+ * applies to a key with an intent, and to one with an expiry time while the cluster time is unknown.
  */
 export function keepWinners(part: KeyBatch<MergedKey>, wallMs: number | null): KeyBatch<StoredName> {
   const keys = part.keys.flatMap(({ key, objects, isAgreed }): StoredName[] => {
     if (!isAgreed) return [{ key }];
-    const winner = chooseWinner(decodeObject(objects[0]!).siblings);
+    const { siblings } = decodeObject(objects[0]!);
+    if (findIntent(siblings)) return [{ key }];
+    const winner = chooseWinner(siblings);
     if (winner === undefined || winner.tombstone) return [];
     const { contentType, expiresMs } = winner;
     if (expiresMs !== undefined && wallMs === null) return [{ key }];

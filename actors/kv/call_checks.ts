@@ -2,13 +2,17 @@
  * Validates a call, checks its user's permissions, and verifies and removes the seal (an HMAC) of its causal context.
  */
 
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
+import type { AtomicChange } from "../dynamo/atomic/change.ts";
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
+import { checkTransactionSize, type TransactionPart } from "../dynamo/transaction/transaction.ts";
 import { definiteFailure } from "../messages/coordinator_protocol.ts";
 import { mayDo, type Role, type User } from "../admin_rules/users.ts";
 import type { PendingCall } from "./call_table.ts";
 import type { ContextSeal } from "./context_seal.ts";
-import { type KvChange, type KvWrite, mayWrite } from "./kv_request.ts";
+import { type KvChange, type KvTransaction, type KvWrite, mayWrite, sizeOfPart } from "./kv_request.ts";
 import { checkPrefix, narrowed } from "./rights.ts";
 import {
   validateChecksum,
@@ -48,6 +52,8 @@ export function checkCall(user: User | null, call: PendingCall, seal: ContextSea
       return checkAccess(user, role, request.key) ?? openWrite(seal, call, request);
     case "change":
       return checkAccess(user, role, request.key) ?? openChange(seal, call, request);
+    case "transaction":
+      return openTransaction(user, seal, call, request);
     case "list":
       return validateList(request) ?? checkPrefix(user, request.prefix);
     case "keys": {
@@ -82,6 +88,51 @@ function openChange(seal: ContextSeal, call: PendingCall, request: KvChange): Fa
     if (context === null) return BAD_CONTEXT;
     if (context !== change.context) call.request = { ...request, change: { ...change, context } };
   }
+  return validateChange(change);
+}
+
+function validateChange(change: AtomicChange): Failure | null {
   if (!("value" in change)) return null;
   return validateValue(change.value) ?? validateCollection(change.value, change.contentType);
+}
+
+/** Checks all parts of a transaction before any of them runs, and unseals the contexts of its checks. */
+function openTransaction(
+  user: User | null,
+  seal: ContextSeal,
+  call: PendingCall,
+  request: KvTransaction,
+): Failure | null {
+  const { parts } = request;
+  if (parts.length === 0) return definiteFailure("bad-request", "a transaction needs at least one key");
+  const tooLarge = checkTransactionSize(parts.length, parts.reduce((sum, part) => sum + sizeOfPart(part), 0));
+  if (tooLarge !== null) return tooLarge;
+  if (new Set(parts.map(({ key }) => decodeLatin1(key))).size < parts.length) {
+    return definiteFailure("bad-request", "a transaction has two parts for the same key");
+  }
+  const opened: TransactionPart[] = [];
+  for (const part of parts) {
+    const failure = checkPart(user, part);
+    if (failure !== null) return failure;
+    const checks = part.checks.map((context) => seal.open(part.key, context));
+    if (!checks.every((context) => context !== null)) return BAD_CONTEXT;
+    opened.push({ ...part, checks });
+  }
+  call.request = { ...request, parts: opened };
+  return null;
+}
+
+function checkPart(
+  user: User | null,
+  { key, checks, changes, showsValues }: TransactionPart,
+): Failure | null {
+  if (checks.length + changes.length > LIMITS.transactionKeys) {
+    const limit = `over ${LIMITS.transactionKeys} checks and changes`;
+    return definiteFailure("too-large", `the transaction has ${limit} for one key`);
+  }
+  if (showsValues && changes.length > 0) {
+    return definiteFailure("bad-request", "a transaction cannot return the values of a key that it writes");
+  }
+  const refusal = checkAccess(user, changes.length > 0 ? "write" : "read", key);
+  return changes.reduce((found, change) => found ?? validateChange(change), refusal);
 }

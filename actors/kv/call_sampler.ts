@@ -25,7 +25,7 @@ import {
   type TopRow,
 } from "../messages/top_protocol.ts";
 import type { PendingCall } from "./call_table.ts";
-import { type KvClient, type KvOutcome, sizeOfOutcome } from "./kv_request.ts";
+import { type KvClient, type KvOutcome, sizeOfOutcome, sizeOfPart, sizeOfValues } from "./kv_request.ts";
 import { escapeLatin1, type SlowLog } from "./slow_log.ts";
 import { addTally, type CallTally, SpaceSaving } from "./space_saving.ts";
 
@@ -65,7 +65,7 @@ export class CallSample {
   readonly #tags = new Rankings();
   readonly #users = new Rankings();
 
-  /** Counts one `Kv` call. A listing is attributed to the hash tag of its prefix rather than to any key. */
+  /** Counts one `Kv` call. A transaction counts for each of its keys, and a listing for the hash tag of its prefix. */
   addCall({ request, reply: { from }, userName }: PendingCall, outcome: KvOutcome): void {
     const isCounted = from && this.requests.get(from);
     if (from && isCounted === false) this.requests.set(from, true);
@@ -73,11 +73,24 @@ export class CallSample {
     if (request.kind === "change") tally.bytes += sizeOfChange(request.change);
     else if ("value" in request) tally.bytes += request.value?.length ?? 0;
     if ("key" in request) {
-      const read = readStoredKey(request.key);
       tally.bytes += request.key.length;
-      this.addToKey(read?.key ?? request.key, read?.database ?? 0, tally);
+      this.#addToStoredKey(request.key, tally);
+    } else if (request.kind === "transaction") {
+      for (const [at, part] of request.parts.slice(0, LIMITS.transactionKeys).entries()) {
+        const [sentBytes, readBytes] = [
+          sizeOfPart(part),
+          "parts" in outcome ? sizeOfValues(outcome.parts[at]!) : 0,
+        ];
+        tally.bytes += sentBytes;
+        this.#addToStoredKey(part.key, { ...tally, bytes: sentBytes + readBytes });
+      }
     } else this.#addToTag(request.prefix, tally);
     this.addToUser(userName, tally);
+  }
+
+  #addToStoredKey(stored: Uint8Array, tally: CallTally): void {
+    const read = readStoredKey(stored);
+    this.addToKey(read?.key ?? stored, read?.database ?? 0, tally);
   }
 
   /** Adds the tally to the user's counters and to the node's total, so it must be called exactly once per call. */

@@ -14,7 +14,7 @@ import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { decodeCalls } from "../calls/executor.ts";
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { MemberTop } from "../messages/top_protocol.ts";
-import type { KvOutcome, KvRequest } from "./kv_request.ts";
+import { firstKeyOf, type KvOutcome, type KvRequest, sizeOfOutcome, sizeOfPart } from "./kv_request.ts";
 
 /**
  * Why a request was slow. `blocking`: its synchronous work blocked this node's event loop. `large`: it transferred many
@@ -194,10 +194,13 @@ function namesOf({ command, key, user }: RequestNames): SlowEntry["names"] {
 }
 
 function keyOf(request: KvRequest): Uint8Array {
-  return "key" in request ? clientKeyOf(request.key) : request.prefix;
+  return "prefix" in request ? request.prefix : clientKeyOf(firstKeyOf(request) ?? new Uint8Array(0));
 }
 
 function valueBytesOf(request: KvRequest, outcome: KvOutcome): number {
+  if (request.kind === "transaction") {
+    return request.parts.reduce((sum, part) => sum + sizeOfPart(part), sizeOfOutcome(outcome));
+  }
   const sent = request.kind === "change" ? request.change : request;
   let sizeBytes = "value" in sent ? sent.value?.length ?? 0 : 0;
   for (const found of "entries" in outcome ? outcome.entries : [outcome]) {

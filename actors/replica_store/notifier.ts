@@ -5,6 +5,7 @@
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
+import { findIntent } from "../dynamo/object/intent.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { chooseWinner } from "../dynamo/object/winner.ts";
 import { WatchTable } from "../kv/watch_table.ts";
@@ -30,7 +31,9 @@ export class Notifier {
     if (this.#table.size === 0) return;
     // Ignore a rewrite, which stores the same value as a new version. While a partition moves, a read by a watcher can
     // cause a rewrite, which would wake that watcher again.
-    if (object !== null && chooseWinner(object.siblings)?.rewriteOf !== undefined) return;
+    const isRewrite = object !== null && chooseWinner(object.siblings)?.rewriteOf !== undefined;
+    // The commit of a transaction is a rewrite, too, so its intent gives the notice. The watcher's read then waits.
+    if (isRewrite && findIntent(object.siblings) === undefined) return;
     for (const watcher of this.#table.take(key)) {
       const [actor, node] = watcher.split(" ") as [Port, NodeId];
       this.context.ref({ node, actor }).tell("notice", { key });

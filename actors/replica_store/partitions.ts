@@ -25,7 +25,7 @@ import { isGone, sourcesOf } from "../dynamo/ring/moves.ts";
 import { preferenceList, type Ring } from "../dynamo/ring/ring.ts";
 import { toHex } from "../../storage/util/bytes.ts";
 import { IncompletePartitions, type Loss } from "../dynamo/recovery/incomplete.ts";
-import { holdsClientData, statsWithoutTerms } from "./key_counts.ts";
+import { holdsClientData, statsOfClientData } from "./key_counts.ts";
 import type { UpkeepIndex } from "./upkeep_index.ts";
 import type { ObjectStore } from "./object_store.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
@@ -186,12 +186,12 @@ export class Partitions implements CopyStates {
   partitionSizes(): PartitionSizes {
     const { engine } = this.records;
     if (this.records.isClosed) return { partitions: [], keys: [], bytes: [], diskBytes: [] };
-    const terms = this.records.termBytes;
-    const { keys: all, liveBytes } = statsWithoutTerms(engine, terms);
+    const { internal } = this.records;
+    const { keys: all, liveBytes } = statsOfClientData(engine, internal);
     const partitions = engine.partitions({ mayBeEmpty: true }).filter((partition) =>
       !this.index.trees.isEmpty(partition)
     );
-    const keys = partitions.map((partition) => engine.count(partition) - Number(terms.has(partition)));
+    const keys = partitions.map((partition) => engine.count(partition) - internal.countIn(partition));
     const meanBytes = liveBytes / Math.max(1, all);
     const bytes = partitions.map((partition, at) =>
       keys[at] === 0 ? 0 : Math.round(engine.estimateBytes?.(partition) ?? keys[at]! * meanBytes)

@@ -22,9 +22,9 @@ import { type StoredObject, verifyValues } from "../dynamo/object/object.ts";
 import { decodeObject } from "../dynamo/object/codec.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
 import { termOf } from "../dynamo/atomic/term.ts";
-import { isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
+import { isInternalKey, isTermKey, termKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Term } from "../dynamo/object/winner.ts";
-import { findTerms } from "./key_counts.ts";
+import { findInternalRecords, internalKeysOf, type InternalRecords } from "./key_counts.ts";
 import { RecentRecords } from "./recent_records.ts";
 
 /** Why a record cannot be read. `unreadable`: the disk cannot read it now. `unavailable`: the store is closed. */
@@ -62,7 +62,7 @@ export class Records {
   readonly #recent: RecentRecords;
   /** Caches the leader term of each partition, because every atomic read and write needs it. */
   readonly #terms = new Map<number, Term>();
-  #termBytes: Map<number, number> | null = null;
+  #internal: InternalRecords | null = null;
 
   /** @param writer applies all changes. The replica store passes its index, which adds local records to each write. */
   constructor(readonly engine: Engine, readonly log: Log, clock: Clock, writer: RecordWriter = engine) {
@@ -190,33 +190,31 @@ export class Records {
   }
 
   /**
-   * The size of each partition's term record ({@link findTerms}). Cached, because every status report needs it.
+   * The sizes of the terms and ledgers. Cached, because every status report needs them.
    *
    * @throws `NOT_PREFETCHED` if the handler must wait
    */
-  get termBytes(): ReadonlyMap<number, number> {
+  get internal(): InternalRecords {
     const { prefetch } = this;
-    if (this.#termBytes === null && prefetch !== undefined && this.engine.stats().refusing !== "closed") {
+    if (this.#internal === null && prefetch !== undefined && this.engine.stats().refusing !== "closed") {
       for (const partition of this.engine.partitions({ mayBeEmpty: true })) {
-        this.wantRead(prefetch, partition, termKeyOf(partition));
+        for (const key of internalKeysOf(partition)) this.wantRead(prefetch, partition, key);
       }
       if (prefetch.wantedBytes > 0) throw NOT_PREFETCHED;
     }
-    return this.#termBytes ??= findTerms(this.engine);
+    return this.#internal ??= findInternalRecords(this.engine);
   }
 
   /** See {@link Engine.write}. Even if the promise rejects, the engine returns the new records from now on. */
   write(changes: readonly Replacement[]): Promise<void> {
-    // The engine's write throttle does not delay a term record. Otherwise a call that needs a new term would be
+    // The engine's write throttle does not delay a term or a ledger. Otherwise a call that needs one would be
     // throttled twice, and could time out.
-    const isTerm = changes.length === 1 && isTermKey(changes[0]!.key);
-    const durable = this.#writer.write(isTerm ? [{ ...changes[0]!, isThrottleExempt: true }] : changes);
+    const isInternal = changes.length === 1 && isInternalKey(changes[0]!.key);
+    const durable = this.#writer.write(isInternal ? [{ ...changes[0]!, isThrottleExempt: true }] : changes);
     for (const { partition, key, record } of changes) {
       this.#recent.onWrite(partition, key, record);
-      if (!isTermKey(key)) continue;
-      this.#terms.delete(partition);
-      if (record === null) this.#termBytes?.delete(partition);
-      else this.#termBytes?.set(partition, key.length + record.length);
+      if (isInternalKey(key)) this.#internal?.note(partition, key, record);
+      if (isTermKey(key)) this.#terms.delete(partition);
     }
     return durable;
   }
@@ -281,6 +279,6 @@ export class Records {
   #forget(): void {
     this.#recent.clear();
     this.#terms.clear();
-    this.#termBytes = null;
+    this.#internal = null;
   }
 }

@@ -86,6 +86,7 @@ export const STATUSES: Readonly<Record<string, number>> = {
   "unavailable": 503,
   "stopping": 503,
   "held-up": 503,
+  "upgrading": 503,
   "aborted": 503,
   "dead": 503,
   "timeout": 504,

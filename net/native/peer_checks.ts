@@ -7,6 +7,8 @@ import { validateKey, validateValue } from "../../actors/kv/validate.ts";
 import type { ForwardedChange, PutRequest } from "../../actors/messages/coordinator_protocol.ts";
 import type { ReplicaRequest } from "../../actors/messages/key_requests.ts";
 import type { TreeProtocol } from "../../actors/messages/tree_protocol.ts";
+import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
+import { isLedgerKey } from "../../actors/dynamo/object/stored_key.ts";
 import { partitionOf } from "../../actors/dynamo/ring/ring.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { Body, Envelope } from "../../actors/runtime/messages.ts";
@@ -35,11 +37,21 @@ function faultOfPut({ forwarded, key, value, crc32c }: PutRequest): string | nul
 }
 
 function faultOfChange({ routed: { key, change } }: ForwardedChange): string | null {
+  if (change.kind === "commit" || change.kind === "decide") {
+    return isLedgerKey(key) ? null : "a commit or a decision is not for a ledger";
+  }
+  return validateKey(key)?.message ?? faultOfContent(change);
+}
+
+function faultOfContent(change: AtomicChange): string | null {
+  if (change.kind === "part") {
+    return change.changes.map(faultOfContent).find((fault) => fault !== null) ?? null;
+  }
   if (change.kind === "commands") {
     if (change.calls.length > LIMITS.stepBytes) return "the commands are too large";
     if (change.inputs?.some(({ held }) => held && validateValue(held.value))) return "an input is too large";
   }
-  return (validateKey(key) ?? ("value" in change ? validateValue(change.value) : null))?.message ?? null;
+  return "value" in change ? validateValue(change.value)?.message ?? null : null;
 }
 
 function isKey({ length }: Uint8Array): boolean {

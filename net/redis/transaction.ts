@@ -21,7 +21,7 @@ import { hashTagOf } from "../../actors/dynamo/ring/slots.ts";
 import type { ControlClient } from "./control_client.ts";
 import { settle } from "./store.ts";
 import { Execution } from "./transaction_execution.ts";
-import { planTransaction, type TransactionPart } from "./transaction_plan.ts";
+import { type PlanPart, planTransaction } from "./transaction_plan.ts";
 import type { CommandCall } from "./resp_command.ts";
 import type { WatchedKey } from "./watched_key.ts";
 
@@ -185,7 +185,7 @@ export class Transaction {
 }
 
 /** A plan has several parts if a command needs several keys at once, as RENAME and DBSIZE do. */
-function usesSeveralKeys(parts: readonly TransactionPart[]): boolean {
+function usesSeveralKeys(parts: readonly PlanPart[]): boolean {
   return parts.length > 1 || parts[0]!.rounds.flat().length > 1;
 }
 

@@ -20,13 +20,7 @@ import { gather, MAX_KEYS, replyBytesOf } from "./gather.ts";
 import type { CommandCall } from "./resp_command.ts";
 import { forEachInSlices, scheduleCommand } from "./scheduling.ts";
 import { invitesRetry, RequestFailed, takeMemory } from "./store.ts";
-import {
-  fragmentKeysOf,
-  joinReplies,
-  type KeyStep,
-  split,
-  type TransactionPart,
-} from "./transaction_plan.ts";
+import { fragmentKeysOf, joinReplies, type KeyStep, type PlanPart, split } from "./transaction_plan.ts";
 import type { WatchedVersion } from "./watched_key.ts";
 
 /** An empty placeholder that stands in the pipeline for a reply that has already been streamed to the client. */
@@ -72,7 +66,7 @@ export class Execution {
   /** @param watched the version seen by WATCH; the transaction's single step runs only if its key still has it */
   constructor(
     readonly client: ControlClient,
-    readonly parts: readonly TransactionPart[],
+    readonly parts: readonly PlanPart[],
     readonly watched?: WatchedVersion,
   ) {
     this.#calls = parts.flatMap(({ calls }) => calls);
@@ -104,7 +98,7 @@ export class Execution {
     return this.#failure !== null || this.#hasWatchedChanged;
   }
 
-  async #runPart({ calls, rounds }: TransactionPart): Promise<void> {
+  async #runPart({ calls, rounds }: PlanPart): Promise<void> {
     await forEachInSlices(this.client, calls, (call) => this.#attempt([], () => this.#prepare(call)));
     for (const steps of rounds) await gather(steps, (step) => this.#runStep(step));
     for (const call of calls.filter((call) => this.#isLeftOver(call))) {

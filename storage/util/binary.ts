@@ -16,7 +16,7 @@
  * ```
  */
 
-import type { ByteReader } from "./byte_reader.ts";
+import { type ByteReader, readWhole } from "./byte_reader.ts";
 import { ByteWriter } from "./byte_writer.ts";
 import { encodeUtf8 } from "./bytes.ts";
 import type { Flat, Same } from "./schema.ts";
@@ -90,6 +90,16 @@ export function sized(length: Layout<number>): Layout<Uint8Array> {
       to.bytes(value);
     },
     read: (from) => from.bytes(length.read(from)),
+  };
+}
+
+/** A value after its length in bytes. This lets a layout that takes the rest of its input stand before other fields. */
+export function enclosed<T>(length: Layout<number>, inner: Layout<T>): Layout<T> {
+  const bytes = sized(length);
+  return {
+    write: (to, value) => bytes.write(to, encodeWhole(inner, value)),
+    read: (from) =>
+      readWhole(bytes.read(from), inner.read) ?? from.fail("an enclosed value that is not valid"),
   };
 }
 

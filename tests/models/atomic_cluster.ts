@@ -16,6 +16,7 @@ export class AtomicCluster implements ModelPeers {
   /** The latest ring. Each node learns of a new ring after its own random delay. */
   ring: ModelRing = { epoch: 1, owners: [0, 1, 2], others: [], phase: "rest" };
   readonly nodes: readonly AtomicNode[];
+  decide?: NonNullable<ModelPeers["decide"]>;
   /** The node whose disk was lost last. Only one disk is lost at a time. */
   #wiped: AtomicNode | null = null;
   #requests = 0;

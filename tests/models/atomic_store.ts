@@ -22,7 +22,7 @@ import {
   type VersionOutcome,
   type Write,
 } from "../../actors/dynamo/object/object.ts";
-import { compareDots, type Dot } from "../../actors/dynamo/object/version_vector.ts";
+import { compareDots, counterOf, type Dot } from "../../actors/dynamo/object/version_vector.ts";
 import type { Term } from "../../actors/dynamo/object/winner.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { FOREVER, type ModelStart, TICKS, type TimedWorld } from "./atomic_world.ts";
@@ -203,7 +203,10 @@ export class ModelStore {
       this.world.count("reads that the own copy demands");
       return NEEDS_READ;
     }
-    if (draft.skipsRead) this.world.count("changes without a read");
+    if (draft.skipsRead) {
+      this.world.count(draft.finish ? "finishes without a read" : "changes without a read");
+    }
+    if (draft.repeats && !draft.finish) this.world.count("commits that lose to a plain write");
     if (needsTombstone(draft.read, draft.nowMs)) this.world.count("expired values");
     this.world.count(draft.next === "same" ? "rewrites" : "changes");
     return this.#store(key, createChange(this.memory[key]!, draft, this.#dots.next(), this.#wallMs()));
@@ -228,7 +231,8 @@ export class ModelStore {
       if (created.code === "superseded" && isPlain) return { ...DECLINED, definite: false };
       throw new ModelViolation("a store refuses its own version", created.message);
     }
-    this.#dots.issued++;
+    const { writerId } = this.#dots;
+    this.#dots.issued = Math.max(this.#dots.issued + 1, counterOf(created.object.vector, writerId));
     // Encode and decode the object, so that the model notices if the codec drops a field.
     const object = decodeObject(encodeObject(created.object));
     this.hold(key, object);

@@ -151,6 +151,17 @@ export class Operations {
     }
   }
 
+  /** Waits until the function that `onWaiting` gets is called, and returns false if the deadline comes first. */
+  waitForWake(onWaiting: (wake: () => void) => void, deadline: number): Procedure<boolean> {
+    const start = (correlationId: number) => {
+      onWaiting(() => {
+        if (this.#waiting.get(correlationId) !== undefined) this.end(correlationId, true);
+      });
+      return PENDING;
+    };
+    return perform({ deadline, start, expire: () => false });
+  }
+
   /** Completes a waiting operation with the given result. */
   end(correlationId: number, result: unknown): void {
     this.#settle(this.#waiting.get(correlationId)!, result);

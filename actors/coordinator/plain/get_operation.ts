@@ -28,6 +28,9 @@ import {
 import { countsForRead, isFinal, needsTombstone } from "../../dynamo/atomic/reading.ts";
 import { laterTerm } from "../../dynamo/atomic/term.ts";
 import { mayAwaitRemoval } from "../../dynamo/atomic/unseen.ts";
+import { beforeIntents, findIntent } from "../../dynamo/object/intent.ts";
+import type { StoredObject } from "../../dynamo/object/object.ts";
+import type { Failure } from "../../dynamo/quorum/failure.ts";
 import { NO_TERM } from "../../dynamo/object/winner.ts";
 
 /**
@@ -40,10 +43,14 @@ const REWRITE_SHARE = 1 / 64;
 const NO_CONTEXT = new Uint8Array(0);
 const NOTHING: GetSuccess = { ok: true, values: [], context: NO_CONTEXT };
 
-/** `not-final`: the read is linearizable, and only the leader of the key can answer it. */
-type GetResult = GetOutcome | "not-final";
+/**
+ * `not-final`: only the leader of the key can answer, because the key has an intent, or because the read is
+ * linearizable and has found a value that may still be lost.
+ */
+type ReadResult<T> = T | Failure | "not-final";
 
-export class GetOperation implements Operation<GetResult> {
+/** The part of a read that does not depend on the form of its result. */
+export abstract class ReadOperation<T extends object> implements Operation<ReadResult<T>> {
   #read!: KeyRead;
   #correlationId: number | null = null;
   /** For a linearizable read: the highest term that any replica has reported. */
@@ -98,7 +105,7 @@ export class GetOperation implements Operation<GetResult> {
     return this.#conclude();
   }
 
-  expire(): GetResult {
+  expire(): Failure {
     const { quorum: { answered }, needed } = this.#read;
     return {
       ...definiteFailure("timeout", `${answered} of ${needed} needed replicas answered the read in time`),
@@ -148,7 +155,7 @@ export class GetOperation implements Operation<GetResult> {
     }
   }
 
-  #conclude(): GetResult | undefined {
+  #conclude(): ReadResult<T> | undefined {
     const read = this.#read;
     const state = read.state();
     if (state === "open") return undefined;
@@ -161,13 +168,23 @@ export class GetOperation implements Operation<GetResult> {
         return read.shortage;
       }
     }
-    const result = this.#buildResult();
-    if (result !== "not-final") {
-      return result.ok && read.quorum.isSloppy ? { ...result, sloppy: true } : result;
+    const object = read.quorum.response();
+    if (object !== null && findIntent(object.siblings)) return "not-final";
+    const nowMs = object?.siblings.some(canExpire) ? this.begunWallMs() : -Infinity;
+    if (this.consistency.kind !== "majority" || this.#isFinal(nowMs)) {
+      read.findStale();
+      return this.present(object, nowMs);
     }
-    if (!this.#shouldConfirm()) return result;
+    if (!this.#shouldConfirm()) return "not-final";
     read.askOthers();
     return undefined;
+  }
+
+  /** Makes the result from the merged answers. `nowMs` is null if a value can expire and the time is unknown. */
+  protected abstract present(object: StoredObject | null, nowMs: number | null): T | Failure;
+
+  protected get read(): KeyRead {
+    return this.#read;
   }
 
   /**
@@ -185,7 +202,7 @@ export class GetOperation implements Operation<GetResult> {
     return !this.#prefersRewrite;
   }
 
-  #explainShortage(): GetResult {
+  #explainShortage(): Failure {
     const { shortage, hasOneReplica } = this.#read;
     const isPlainGet = this.consistency.kind !== "majority" && !this.call.isForUpdate;
     if (!isPlainGet || shortage.code !== "quorum-unmet" || !hasOneReplica) return shortage;
@@ -194,26 +211,6 @@ export class GetOperation implements Operation<GetResult> {
       message:
         `${shortage.message}; a read quorum (r) of 1 needs only one replica, but may return stale data`,
     };
-  }
-
-  #buildResult(): GetResult {
-    const read = this.#read;
-    const object = read.quorum.response();
-    const nowMs = object?.siblings.some(canExpire) ? this.#begunWallMs() : -Infinity;
-    if (this.consistency.kind === "majority" && !this.#isFinal(nowMs)) return "not-final";
-    read.findStale();
-    this.call.span?.set({ needed: read.needed, siblings: 0 });
-    if (object === null) return NOTHING;
-    const shown = shownValues(object, () => nowMs);
-    const { values } = shown;
-    if (nowMs === null && values.some(canExpire)) return NO_TIME;
-    this.call.span?.set({ siblings: values.length });
-    const context = this.call.ignoresContext ? NO_CONTEXT : encodeContext(
-      seenByReader(object, shown, read.quorum.isUnanimous),
-      this.call.key,
-      read.preferenceList.ring.clusterId,
-    );
-    return object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context };
   }
 
   /**
@@ -230,8 +227,37 @@ export class GetOperation implements Operation<GetResult> {
    * The cluster's time when the read began; null if it is unknown. Expiry is judged at this time, because a client may
    * have extended the time to live since the replicas answered.
    */
-  #begunWallMs(): number | null {
+  protected begunWallMs(): number | null {
     const wallMs = this.options.wallMs();
     return wallMs === null ? null : wallMs - (this.messenger.now() - this.#read.askedAt);
+  }
+}
+
+export class GetOperation extends ReadOperation<GetOutcome> {
+  /** Returns the values from before the intent that the read has met. A commit may be missing, so they are sloppy. */
+  presentBeforeIntent(): GetOutcome {
+    const outcome = this.present(beforeIntents(this.read.quorum.response()!), this.begunWallMs());
+    return outcome.ok ? { ...outcome, sloppy: true } : outcome;
+  }
+
+  protected override present(object: StoredObject | null, nowMs: number | null): GetOutcome {
+    const outcome = this.#show(object, nowMs);
+    return outcome.ok && this.read.quorum.isSloppy ? { ...outcome, sloppy: true } : outcome;
+  }
+
+  #show(object: StoredObject | null, nowMs: number | null): GetOutcome {
+    const { read } = this;
+    this.call.span?.set({ needed: read.needed, siblings: 0 });
+    if (object === null) return NOTHING;
+    const shown = shownValues(object, () => nowMs);
+    const { values } = shown;
+    if (nowMs === null && values.some(canExpire)) return NO_TIME;
+    this.call.span?.set({ siblings: values.length });
+    const context = this.call.ignoresContext ? NO_CONTEXT : encodeContext(
+      seenByReader(object, shown, read.quorum.isUnanimous),
+      this.call.key,
+      read.preferenceList.ring.clusterId,
+    );
+    return object.siblings.length < 2 ? { ok: true, values, context } : { ok: true, ...shown, context };
   }
 }

@@ -28,8 +28,11 @@ import {
   decideEffect,
   ImpossibleChange,
   isBlind,
+  isReadOnly,
+  liveAt,
 } from "./change.ts";
-import { type ChangeDraft, NO_VERSION } from "./draft.ts";
+import { type ChangeDraft, intentDotAfter, type IntentDraft, NO_VERSION } from "./draft.ts";
+import { encodeReport, isPrepare, nameState, type PartFindings } from "./part.ts";
 
 /**
  * The answer to an atomic change. `values` is empty, except for a read and for a compare-and-set that did not match.
@@ -39,7 +42,7 @@ export interface ChangeSuccess extends Shown {
   readonly ok: true;
   /** Whether the change has written. False if its condition did not hold. */
   readonly isWritten: boolean;
-  /** The replies for `commands`, the sum for `increment`, otherwise null. */
+  /** The replies for `commands`, the sum for `increment`, the report of a part, a ledger's verdict, otherwise null. */
   readonly answer: Uint8Array | null;
   /** The write time that readers will see as the new value's `writtenMs`. Absent if the change wrote no value. */
   readonly writtenMs?: number;
@@ -85,6 +88,8 @@ interface BatchState {
 const BATCH_BYTES = 2 * LIMITS.valueBytes;
 
 export class ChangeBatch {
+  /** The intent that the batch must store. It comes from the last change that the batch has applied. */
+  intent: IntentDraft | undefined;
   readonly #read: StoredObject;
   readonly #shown: Shown;
   /** For each change: its effect or why it is impossible, and the key afterwards. */
@@ -108,7 +113,7 @@ export class ChangeBatch {
     const current = winningValue(this.#shown);
     this.#state = { current, others: this.#shown.values.filter((value) => value !== current), writes: 0 };
     for (const change of changes) {
-      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= LIMITS.sliceWork) break;
+      if (this.#writtenBytes >= BATCH_BYTES || this.#work >= LIMITS.sliceWork || this.intent) break;
       this.#applied.push([this.#apply(change), this.#state]);
     }
   }
@@ -134,8 +139,9 @@ export class ChangeBatch {
     return this.#replacesAll;
   }
 
-  /** Whether the change at `index` has written or deleted the value, and so needs the batch's version. */
+  /** Whether the change at `index` has written the value, a delete or an intent, and so needs the batch's version. */
   hasWritten(index: number): boolean {
+    if (this.#isIntentAt(index)) return true;
     const [effect] = this.#applied[index]!;
     return !(effect instanceof ImpossibleChange) && effect.next !== undefined;
   }
@@ -149,7 +155,11 @@ export class ChangeBatch {
     if (effect instanceof ImpossibleChange) {
       return effect.code === "not-a-number" || effect.code === "overflow";
     }
-    return change.kind === "commands" ? change.mayWrite : change.kind !== "read";
+    return !isReadOnly(change) && change.kind !== "finish";
+  }
+
+  #isIntentAt(index: number): boolean {
+    return this.intent !== undefined && index === this.size - 1;
   }
 
   #apply(change: AtomicChange): ChangeEffect | ImpossibleChange {
@@ -160,13 +170,17 @@ export class ChangeBatch {
     }
     this.#writtenBytes += effect.answer?.length ?? 0;
     const { next, replacesAll = false } = effect;
+    if (isPrepare(change) && effect.findings!.failedChecks.length === 0) {
+      const written = next === undefined ? "same" : next;
+      this.intent = { attempt: change.attempt, next: written, replacesAll, isBlind: effect.isBlind === true };
+      return { ...effect, isWritten: true };
+    }
     if (next === undefined) return effect;
     this.#replacesAll ||= replacesAll;
-    this.#isBlind ||= replacesAll && isBlind(change, this.of.types);
+    this.#isBlind ||= replacesAll && (effect.isBlind ?? isBlind(change, this.of.types));
     this.#writtenBytes += next?.value.length ?? 0;
-    const isLive = next !== null && (next.expiresMs ?? Infinity) > (this.nowMs ?? -Infinity);
     this.#state = {
-      current: isLive ? next : null,
+      current: liveAt(next, this.nowMs),
       others: replacesAll ? [] : this.#state.others,
       writes: this.#state.writes + 1,
     };
@@ -184,6 +198,7 @@ export class ChangeBatch {
         types: this.of.types,
         onWork: (units) => this.#work += units,
         matches: (context) => this.#matches(this.#decode(context)),
+        expectsAbsence: (context) => this.#decode(context).isAbsent === true,
         isUnwritten: (context) => hasSeenAll(this.#decode(context), this.#read) && writes === 0,
       });
     } catch (error) {
@@ -213,17 +228,51 @@ export class ChangeBatch {
       return { ok: false, code, message, definite: true, ...(neededBytes !== undefined && { neededBytes }) };
     }
     assert(state.writes === 0 || created !== null, "a change is answered, but its version does not exist");
-    const { answer, showsValues = false } = effect;
+    const { answer, findings, showsValues = false } = effect;
     const { key, clusterId } = this.of;
+    const isIntent = this.#isIntentAt(index);
+    const seen = isIntent && effect.next !== undefined
+      ? this.#seenAfterCommit(state, created!)
+      : this.#seenAt(state, showsValues, created);
     return {
       ok: true,
       ...(showsValues ? this.#show(state, created) : { values: [] }),
       isWritten: effect.isWritten ?? effect.next !== undefined,
-      answer,
-      ...(effect.next && { writtenMs: versionOf(created!).wallMs }),
-      context: encodeContext(this.#seenAt(state, showsValues, created), key, clusterId),
+      answer: findings ? this.#report(findings, state, created) : answer,
+      ...(effect.next && !isIntent && { writtenMs: versionOf(created!).wallMs }),
+      context: encodeContext(seen, key, clusterId),
       nowMs: this.nowMs,
     };
+  }
+
+  /** Returns the answer to a part. A state between two writes of the batch has no version, and so no name. */
+  #report(
+    findings: PartFindings,
+    { current, writes }: BatchState,
+    created: CreatedChange | null,
+  ): Uint8Array {
+    if (writes > 0) {
+      const state = writes < this.#state.writes ? "" : nameState(created!.dot, current !== null);
+      return encodeReport({ ...findings, state, isPlain: false });
+    }
+    const winner = chooseWinner(this.#read.siblings);
+    const state = nameState(winner ? originOf(winner) : NO_VERSION, current !== null);
+    return encodeReport({ ...findings, state, isPlain: winner !== undefined && winner.ballot === undefined });
+  }
+
+  /**
+   * Returns the context that the caller of a prepare gets if its transaction commits. The finish repeats the intent as
+   * a rewrite, so a context that covers the intent matches the committed value.
+   */
+  #seenAfterCommit({ others }: BatchState, { object, dot }: CreatedChange): CausalContext {
+    const { next, replacesAll } = this.intent!;
+    const vector = replacesAll || others.length === 0 ? this.#read.vector : EMPTY_VECTOR;
+    const isAbsent = next !== "same" && liveAt(next, this.nowMs) === null;
+    const own = intentDotAfter(dot);
+    const isOwn = (sibling: Sibling) =>
+      compareDots(sibling.dot, dot) === 0 || compareDots(sibling.dot, own) === 0;
+    const hasUnseen = object.siblings.some((sibling) => !isOwn(sibling) && !covers(vector, sibling.dot));
+    return hasUnseen ? { vector, own, isAbsent } : { vector: object.vector, isAbsent };
   }
 
   #show({ current, others, writes }: BatchState, created: CreatedChange | null): Shown {

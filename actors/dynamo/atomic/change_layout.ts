@@ -5,6 +5,7 @@ import {
   boolean,
   checked,
   constant,
+  enclosed,
   flag,
   type LaidOut,
   type Layout,
@@ -22,6 +23,7 @@ import {
   variants,
 } from "../../../storage/util/binary.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
+import { transactionAttempt } from "../object/intent.ts";
 import { isContentType } from "../object/object.ts";
 
 /** A time to live, in milliseconds. */
@@ -109,21 +111,58 @@ const commands = struct({
   calls: rest,
 });
 
+/** The changes that a part may contain. Each travels as its position in this list, so only append to the list. */
+const partChange = variants(overwrite, increment, commands);
+
+/**
+ * Run what a transaction does to this key (`part.ts`): the checks, and if they pass, the changes. With an `attempt`,
+ * the effect of the changes is stored as an intent. A part without changes is a read.
+ */
+const part = struct({
+  kind: constant("part"),
+  flags: u8,
+  showsValues: flag(1),
+  attempt: optional(2, transactionAttempt),
+  /** For a read with an attempt: how long younger writes of the key should wait. 0 ends an earlier hold. */
+  holdMs: optional(4, u16),
+  checks: array(u16, sized(u32)),
+  changes: array(u16, enclosed(u32, partChange)),
+});
+
+/** Turn the intent of this attempt into a value, or drop it (`finish.ts`). Without that intent, change nothing. */
+const finish = struct({ kind: constant("finish"), attempt: transactionAttempt, isCommitted: boolean });
+
+/** Record in a ledger that the attempt has committed, unless it has been aborted (`ledger.ts`). */
+const commit = struct({
+  kind: constant("commit"),
+  attempt: transactionAttempt,
+  /** No attempt of the run with a lower number will commit from now on. */
+  floor: u64,
+  /** Committed attempts of the run that have no intent left, and that the ledger may therefore forget. */
+  finished: array(u32, u64),
+});
+
+/** Record in a ledger that the attempt is aborted, unless it has committed (`ledger.ts`). */
+const decide = struct({ kind: constant("decide"), attempt: transactionAttempt });
+
 /** Removes `undefined` from the field types of a decoded value, because the decoder omits absent fields instead. */
 type Decoded<T> = T extends Uint8Array ? T : { [K in keyof T]: Decoded<Exclude<T[K], undefined>> };
 
 /** A kind of change travels as its position in this list, so only append to the list. */
-const anyChange = variants(read, compareAndSet, increment, commands, overwrite);
+const anyChange = variants(read, compareAndSet, increment, commands, overwrite, part, finish, commit, decide);
 
 export type AtomicChange = Decoded<LaidOut<typeof anyChange>>;
+export type PartChange = Decoded<LaidOut<typeof partChange>>;
 export const atomicChange = anyChange as Layout<AtomicChange>;
+
+const CLIENT_KINDS = ["read", "compareAndSet", "increment", "overwrite"] as const;
 
 /** The changes that a client may send. */
 export const clientChange = checked(
   anyChange,
-  ({ kind }) => kind !== "commands",
-  "Redis commands, which only a node may send",
-) as Layout<Exclude<LaidOut<typeof anyChange>, { readonly kind: "commands" }>>;
+  ({ kind }) => CLIENT_KINDS.some((allowed) => allowed === kind),
+  "Redis commands or a step of a transaction, which only a node may send",
+) as Layout<Extract<LaidOut<typeof anyChange>, { readonly kind: typeof CLIENT_KINDS[number] }>>;
 
 /**
  * A change that returns the values like a read, but also settles the key like a write, so that no earlier failed change

@@ -16,6 +16,7 @@ function decide(change: AtomicChange, current: KeyValue | null, more: Partial<Ch
   const usual = {
     name: encodeUtf8("k"),
     hasSiblings: false,
+    expectsAbsence: () => false,
     nowMs: 100,
     types: redisTypes(),
     matches: () => true,

@@ -24,6 +24,7 @@ import {
   Leadership,
   NEEDS_READ,
   type Procedure,
+  type WaitingChange,
 } from "./leader.ts";
 import { commands, redisTypes, repliesOf } from "./testing/commands.ts";
 import { change, newDot, put, rewrite, termNumber, textsOf, winnerOf } from "./testing/versions.ts";
@@ -41,7 +42,7 @@ const NO_MAJORITY: LeaderFailure = {
 const RIVAL: LeaderFailure = { ...NO_MAJORITY, otherTerm: termNumber(5) };
 const SILENT: LeaderFailure = { ok: false, code: "timeout", message: "", definite: false };
 
-type Phase = "claim" | "term" | "read" | "create" | "key" | "pause";
+type Phase = "claim" | "term" | "read" | "create" | "key" | "pause" | "decide";
 
 /**
  * For each kind of phase, what happens when the leader reaches it: a failure, or a function that runs before a success.
@@ -103,6 +104,10 @@ class ScriptedHost implements LeaderHost {
       this.sentRound = gcRound;
       return { ok: true } as const;
     });
+
+  parked: WaitingChange[] = [];
+  park: LeaderHost["park"] = (changes) => void this.parked.push(...changes);
+  decide: LeaderHost["decide"] = () => this.#phase("decide", () => ({ ok: true } as const));
 
   *pause(): Procedure<void> {
     yield this.phases.push("pause");

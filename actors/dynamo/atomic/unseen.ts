@@ -10,6 +10,10 @@
  * the leader reads the key after all, and removes such siblings before it replies. It creates no second version: that
  * would overwrite the key twice, and could undo a write that has replaced the first version in between.
  *
+ * The copy may also have missed the intent of a transaction. That transaction could still prepare another key after
+ * the overwrite has returned, and then commit, although it has used the value from before the overwrite. So the leader
+ * has the ledger decide the transaction first. Whatever its fate, it then lies before the overwrite.
+ *
  * Missed `set`s and atomic changes need none of this, because `../object/winner.ts` orders them with the overwrite.
  */
 
@@ -43,6 +47,7 @@ export function mayAwaitRemoval({ siblings }: StoredObject): boolean {
   return isBlind && siblings.some(outlivesOverwrite);
 }
 
-function outlivesOverwrite({ ballot, isOverwrite }: Sibling): boolean {
+function outlivesOverwrite({ ballot, isOverwrite, intent }: Sibling): boolean {
+  if (intent !== undefined) return true;
   return ballot === undefined && !isOverwrite;
 }

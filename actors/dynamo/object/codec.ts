@@ -13,7 +13,18 @@
  */
 
 import { assert } from "../../../storage/util/assert.ts";
-import { ByteReader } from "../../../storage/util/byte_reader.ts";
+import {
+  array,
+  checked,
+  encodeWhole,
+  hex,
+  struct,
+  text,
+  u64,
+  u8,
+  word,
+} from "../../../storage/util/binary.ts";
+import { ByteReader, readWhole } from "../../../storage/util/byte_reader.ts";
 import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
@@ -22,6 +33,7 @@ import {
   EXPIRES,
   ID_BYTES,
   INHERITS,
+  INTENT_MARK,
   KEEPS_SIBLINGS,
   LATE_MARK,
   OVERWRITE,
@@ -39,10 +51,22 @@ import {
 import { type Dot, isCounter, type VersionVector } from "./version_vector.ts";
 import { isContentType, type NewSibling, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
+import { type Intent, INTENT_EFFECTS, transactionAttempt } from "./intent.ts";
 import { type Term, TERM_BYTES } from "./winner.ts";
 
 const NO_BYTES = new Uint8Array(0);
 const slab = new Slab(64 * 1024, 4 * 1024);
+
+const intentField = struct({
+  attempt: transactionAttempt,
+  effect: word(INTENT_EFFECTS),
+  contentType: checked(
+    text(u8),
+    (type) => type === "" || isContentType(type),
+    "a content type that is not valid",
+  ),
+  replaces: array(null, struct({ writerId: hex(ID_BYTES), counter: u64 })),
+});
 
 /** Thrown when bytes are not the encoding of an object. */
 export class ObjectFormatError extends Error {
@@ -101,23 +125,32 @@ function putSibling(
 function flagsOf(sibling: Sibling): number {
   const { tombstone, isOverwrite, expiresMs, contentType, inherited, ballot, rewriteOf } = sibling;
   return (tombstone ? TOMBSTONE : 0) | (isOverwrite ? OVERWRITE : 0) |
-    (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined ? 0 : TYPED) |
+    (expiresMs === undefined ? 0 : EXPIRES) | (contentType === undefined && !sibling.intent ? 0 : TYPED) |
     (inherited ? INHERITS : 0) | (ballot ? BALLOT : 0) | (rewriteOf ? REWRITE : 0) |
     (sibling.keepsSiblings ? KEEPS_SIBLINGS : 0);
 }
 
 /** Writes the optional fields of a sibling. */
 function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number {
-  const { expiresMs, contentType, inherited, ballot, rewriteOf } = sibling;
+  const { expiresMs, contentType, inherited, ballot, rewriteOf, intent } = sibling;
   let at = start;
   if (expiresMs !== undefined) at = putU64(bytes, at, expiresMs);
-  if (contentType !== undefined) {
+  if (intent !== undefined) at = putIntent(bytes, at, intent, contentType);
+  else if (contentType !== undefined) {
     bytes[at++] = contentType.length;
     for (let i = 0; i < contentType.length; i++) bytes[at++] = contentType.charCodeAt(i);
   }
   if (inherited !== undefined) at = putDot(bytes, putU64(bytes, at, inherited.wallMs), inherited.dot);
   if (ballot !== undefined) at = putU64(bytes, putDigits(bytes, at, ballot.term), ballot.serial);
   return rewriteOf === undefined ? at : putDot(bytes, at, rewriteOf);
+}
+
+function putIntent(bytes: Uint8Array, start: number, intent: Intent, contentType: string = ""): number {
+  const field = encodeWhole(intentField, { ...intent, contentType });
+  bytes[start] = INTENT_MARK;
+  const at = putU32(bytes, start + 1, field.length);
+  bytes.set(field, at);
+  return at + field.length;
 }
 
 function putDot(bytes: Uint8Array, at: number, { writerId, counter }: Dot): number {
@@ -194,19 +227,33 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   const requestId = flags & BALLOT ? reader.writerId() : reader.hex(ID_BYTES);
   const sibling: NewSibling = { dot, requestId, tombstone, value: NO_BYTES, crc32c, wallMs };
   if (flags & EXPIRES) sibling.expiresMs = reader.u64();
-  if (flags & TYPED) sibling.contentType = reader.contentType();
+  if (flags & TYPED) readTypeOrIntent(reader, sibling);
   if (flags & OVERWRITE) sibling.isOverwrite = true;
   if (flags & INHERITS) sibling.inherited = { wallMs: reader.u64(), dot: reader.dot() };
   if (flags & BALLOT) sibling.ballot = { term: reader.term(), serial: reader.u64() };
   if (flags & KEEPS_SIBLINGS) sibling.keepsSiblings = true;
   if (flags & REWRITE) sibling.rewriteOf = reader.dot();
-  if (!(flags & BALLOT) && flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) {
+  const needsBallot = (flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) !== 0 || sibling.intent !== undefined;
+  if (needsBallot && !(flags & BALLOT)) {
     throw new ObjectFormatError(
       "a stored value has flags that only an atomic change can set, but no ballot",
     );
   }
   sibling.value = reader.view(valueBytes);
   return sibling;
+}
+
+function readTypeOrIntent(reader: ObjectReader, sibling: NewSibling): void {
+  const length = reader.u8();
+  if (length !== INTENT_MARK) {
+    sibling.contentType = reader.contentType(length);
+    return;
+  }
+  const field = readWhole(reader.view(reader.u32()), intentField.read);
+  if (field === null) throw new ObjectFormatError("the object has an intent that is not valid");
+  const { contentType, ...intent } = field;
+  sibling.intent = intent;
+  if (contentType !== "") sibling.contentType = contentType;
 }
 
 function readDot(reader: ObjectReader, vector: VersionVector, writerIndex: number): Dot {
@@ -238,8 +285,8 @@ class ObjectReader extends ByteReader {
     return { writerId: this.writerId(), counter: this.counter() };
   }
 
-  contentType(): string {
-    const text = this.text(this.u8());
+  contentType(length: number): string {
+    const text = this.text(length);
     return isContentType(text) ? text : this.fail("a content type that is not valid");
   }
 

@@ -143,9 +143,8 @@ Deno.test("object codec: every valid combination of optional fields decodes corr
 });
 
 Deno.test("object codec: an optional field with a wrong value is refused", () => {
-  for (const contentType of ["", "text/\nplain"]) {
-    refused(encodeObject(object({ contentType })), "content type");
-  }
+  refused(encodeObject(object({ contentType: "text/\nplain" })), "content type");
+  refused(encodeObject(object({ contentType: "" })), "cut short"); // the length 0 announces an intent
   const noDot = { writerId: B, counter: 0 };
   const change = { inherited: INHERITED, ballot: BALLOT };
   refused(encodeObject(object({ inherited: { wallMs: 1, dot: noDot } })), "a counter of 0");

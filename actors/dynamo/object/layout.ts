@@ -3,6 +3,7 @@
  * "Object", explains it.
  */
 
+import { u32At } from "../../../storage/util/bytes.ts";
 import type { RequestId, WriterId } from "./ids.ts";
 import { NO_TERM, type Term, TERM_BYTES } from "./winner.ts";
 
@@ -41,7 +42,10 @@ export const TOMBSTONE = 1;
 export const OVERWRITE = 2;
 /** Flag of a sibling: an optional field holds the time at which the value expires. */
 export const EXPIRES = 4;
-/** Flag of a sibling: an optional field holds the content type, after its length (one byte). */
+/**
+ * Flag of a sibling: an optional field holds the content type, after its length (one byte). No flag was free for
+ * intents, so the length {@link INTENT_MARK} says that the field holds an intent instead, after its size (four bytes).
+ */
 export const TYPED = 8;
 /** Flag of a sibling: an optional field holds the inherited write time: milliseconds, writer id and counter. */
 export const INHERITS = 16;
@@ -51,6 +55,12 @@ export const BALLOT = 32;
 export const REWRITE = 64;
 /** Flag of a sibling: it is an atomic change, and the leader kept the key's other values as its siblings. */
 export const KEEPS_SIBLINGS = 128;
+/** A length that no content type has. See {@link TYPED}. */
+export const INTENT_MARK = 0;
+/**
+ * Bytes of an intent's field without the content type and the replaced dots: the mark, the size and the fixed fields.
+ */
+export const INTENT_BYTES = 49;
 export const TIME_BYTES = 8;
 export const WRITE_TIME_BYTES: number = TIME_BYTES + VECTOR_ENTRY_BYTES;
 export const BALLOT_BYTES: number = TERM_BYTES + 8;
@@ -61,7 +71,7 @@ export const BALLOT_BYTES: number = TERM_BYTES + 8;
  */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   if (flags & EXPIRES) at += TIME_BYTES;
-  if (flags & TYPED) at += 1 + (bytes[at] ?? 0);
+  if (flags & TYPED) at += bytes[at] === INTENT_MARK ? 5 + u32At(bytes, at + 1) : 1 + (bytes[at] ?? 0);
   if (flags & INHERITS) at += WRITE_TIME_BYTES;
   if (flags & BALLOT) at += BALLOT_BYTES;
   if (flags & REWRITE) at += VECTOR_ENTRY_BYTES;

@@ -73,8 +73,10 @@ import {
 } from "./version_vector.ts";
 import type { CausalContext } from "./context.ts";
 import { type RequestId, REWRITE_MARKER_PREFIX, STORE_PREFIX } from "./ids.ts";
+import type { Intent } from "./intent.ts";
 import {
   BALLOT_BYTES,
+  INTENT_BYTES,
   OBJECT_BYTES,
   SIBLING_BYTES,
   TIME_BYTES,
@@ -134,6 +136,8 @@ export interface Sibling {
    * of that earlier version.
    */
   readonly rewriteOf?: Dot;
+  /** Set if the sibling is not a version yet, but the intent of a transaction (`intent.ts`). It then has a ballot. */
+  readonly intent?: Intent;
 }
 
 /** A sibling that is being built. Assigning its optional fields is much faster than spreading them. */
@@ -526,10 +530,12 @@ export function verifyValues(object: StoredObject): boolean {
 /** The size of the object's encoding (`codec.ts`) in bytes. */
 export function sizeBytes(object: StoredObject): number {
   let size = OBJECT_BYTES + VECTOR_ENTRY_BYTES * object.vector.length;
-  for (const { value, expiresMs, contentType, inherited, ballot, rewriteOf } of object.siblings) {
+  for (const { value, expiresMs, contentType, inherited, ballot, rewriteOf, intent } of object.siblings) {
     size += SIBLING_BYTES + value.length;
     if (expiresMs !== undefined) size += TIME_BYTES;
-    if (contentType !== undefined) size += 1 + contentType.length;
+    if (intent !== undefined) {
+      size += INTENT_BYTES + (contentType?.length ?? 0) + VECTOR_ENTRY_BYTES * intent.replaces.length;
+    } else if (contentType !== undefined) size += 1 + contentType.length;
     if (inherited !== undefined) size += WRITE_TIME_BYTES;
     if (ballot !== undefined) size += BALLOT_BYTES;
     if (rewriteOf !== undefined) size += VECTOR_ENTRY_BYTES;

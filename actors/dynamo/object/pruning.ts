@@ -16,6 +16,7 @@
 
 import { counterOf } from "./version_vector.ts";
 import type { WriterId } from "./ids.ts";
+import { findIntent } from "./intent.ts";
 import type { Sibling, StoredObject } from "./object.ts";
 import { VECTOR_ENTRY_BYTES } from "./layout.ts";
 import { findLastChange, findLastOverwrite, hasLostTo } from "./winner.ts";
@@ -38,11 +39,12 @@ export function isDeleted({ siblings }: Pick<StoredObject, "siblings">): boolean
 /**
  * Whether it is worth rewriting an object to prune it. True if the object has at least `minEntries` unused version
  * vector entries and they are very many or not negligible in size compared to the values. Also true if it holds a
- * hidden write that {@link withoutLosers} removes. Always false for a deleted key.
+ * hidden write that {@link withoutLosers} removes. Always false for a deleted key, and while a transaction holds
+ * the key.
  */
 export function hasLongHistory(object: StoredObject, minEntries: number = LONG): boolean {
   const { vector, siblings } = object;
-  if (isDeleted(object)) return false;
+  if (isDeleted(object) || findIntent(siblings)) return false;
   if (withoutLosers(siblings).length < siblings.length) return true;
   if (vector.length < minEntries) return false;
   const vectorEntries = vector.length - writersOf(object).size;
@@ -71,8 +73,8 @@ export function withoutHistory(object: StoredObject): StoredObject | null {
  * the last one has `keepsSiblings` set. The last change stays even if it is hidden, because its ballot prevents changes
  * with lower ballots from winning.
  */
-function withoutLosers(siblings: readonly Sibling[]): readonly Sibling[] {
-  if (siblings.length < 2) return siblings;
+export function withoutLosers(siblings: readonly Sibling[]): readonly Sibling[] {
+  if (siblings.length < 2 || findIntent(siblings)) return siblings;
   const overwrite = findLastOverwrite(siblings);
   const change = findLastChange(siblings);
   return siblings.filter((sibling) =>

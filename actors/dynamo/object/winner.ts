@@ -20,6 +20,8 @@
  * Merging ignores these rules: a merge that dropped the hidden siblings would not be associative, because a third
  * object may replace the winner. Hidden siblings stay in the object until a write, the expirer or the collector removes
  * them.
+ *
+ * The intent of a transaction (`intent.ts`) takes no part in any of this: it is always hidden, and never wins or loses.
  */
 
 import type { Sibling } from "./object.ts";
@@ -81,6 +83,7 @@ export function compareBallots(a: ChangeBallot, b: ChangeBallot): number {
 export function findLastChange(siblings: readonly Sibling[]): Sibling | undefined {
   let change: Sibling | undefined;
   for (const sibling of siblings) {
+    if (sibling.intent !== undefined) continue;
     if (sibling.ballot && (!change || compareBallots(sibling.ballot, change.ballot!) > 0)) change = sibling;
   }
   return change;
@@ -91,7 +94,7 @@ export function findLastChange(siblings: readonly Sibling[]): Sibling | undefine
  * there are no siblings.
  */
 export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined {
-  if (siblings.length < 2) return siblings[0];
+  if (siblings.length < 2) return siblings[0]?.intent ? undefined : siblings[0];
   let winner = findLastChange(siblings);
   for (const sibling of siblings) {
     if (!sibling.ballot && (!winner || isYounger(sibling, winner))) winner = sibling;
@@ -101,6 +104,7 @@ export function chooseWinner(siblings: readonly Sibling[]): Sibling | undefined 
 
 /** Whether a sibling is hidden from readers, even after the winner has expired. The next atomic change removes it. */
 export function isHidden(sibling: Sibling, siblings: readonly Sibling[]): boolean {
+  if (sibling.intent !== undefined) return true;
   if (siblings.length < 2) return false;
   if (!sibling.isOverwrite && !sibling.ballot) return false;
   return hasLostTo(sibling, findLastOverwrite(siblings)) || isLosingBallot(sibling, siblings);
@@ -122,7 +126,7 @@ export function findLastOverwrite(siblings: readonly Sibling[]): Sibling | undef
  * value that raced with it. Such a change is treated as if it had happened before the overwrite.
  */
 export function hasLostTo(sibling: Sibling, overwrite: Sibling | undefined): boolean {
-  if (overwrite === undefined || !isYounger(overwrite, sibling)) return false;
+  if (overwrite === undefined || sibling.intent !== undefined || !isYounger(overwrite, sibling)) return false;
   return sibling.ballot
     ? sibling.wallMs < writeTimeOf(overwrite).wallMs + RACE_MS
     : isPlainOverwrite(sibling);
@@ -145,6 +149,7 @@ function isLosingBallot(sibling: Sibling, siblings: readonly Sibling[]): boolean
   const { ballot } = sibling;
   if (ballot === undefined) return false;
   return siblings.some((other) => {
+    if (other.intent !== undefined) return false;
     const writeTime = writeTimeOf(other);
     if (other.ballot) {
       if (compareBallots(other.ballot, ballot) <= 0) return false;

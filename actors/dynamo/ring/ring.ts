@@ -5,7 +5,7 @@
  */
 
 import type { NodeId } from "../object/ids.ts";
-import { clientKeyOf, isTermKey } from "../object/stored_key.ts";
+import { clientKeyOf, isInternalKey } from "../object/stored_key.ts";
 import { encodeUtf8, u16At } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { slotOf, SLOTS } from "./slots.ts";
@@ -153,7 +153,7 @@ export function createRing({ clusterId, cluster, n, partitions, member }: RingSe
 
 /** Returns the partition of a key. */
 export function partitionOf(key: Uint8Array, partitions: number): number {
-  if (isTermKey(key)) return u16At(key, 3) % partitions;
+  if (isInternalKey(key)) return u16At(key, 3) % partitions;
   return Math.floor(slotOf(clientKeyOf(key)) * partitions / SLOTS);
 }
 

@@ -2,7 +2,7 @@
 
 import { decodeObject } from "../../dynamo/object/codec.ts";
 import { type StoredObject, verifyValues } from "../../dynamo/object/object.ts";
-import { isTermKey } from "../../dynamo/object/stored_key.ts";
+import { isInternalKey } from "../../dynamo/object/stored_key.ts";
 import { type Damage, EngineError } from "../../../storage/engine/engine.ts";
 import type { InspectedStore } from "../../../storage/open.ts";
 import { findStores, type Tools, withJournal, withStore } from "./directory.ts";
@@ -77,7 +77,7 @@ async function* readPages(
         onDamaged,
       });
       const keys = entries.map(({ key, record }) => ({ partition, key, object: decoded(record) }))
-        .filter(({ key, object }) => !isTermKey(key) || "damaged" in object);
+        .filter(({ key, object }) => !isInternalKey(key) || "damaged" in object);
       if (keys.length > 0) yield keys;
       after = done ? undefined : entries.at(-1)?.key;
     } while (after !== undefined);

@@ -9,7 +9,7 @@ import {
 } from "../../../storage/engine/engine.ts";
 import { storeDirectory } from "../../../storage/engine/engines.ts";
 import { openEngine } from "../../../storage/open.ts";
-import { statsWithoutTerms } from "../../replica_store/key_counts.ts";
+import { statsOfClientData } from "../../replica_store/key_counts.ts";
 import { journalDirectory, loadVote } from "../data_directory.ts";
 import { missingFrom, readManifest } from "../backup_manifest.ts";
 import { LOSS_RISK } from "../backup_risks.ts";
@@ -41,7 +41,7 @@ export async function describeDirectory(tools: Tools, path: string): Promise<Dir
         tools,
         { path, engine, journal },
         unread,
-        (store) => void stores.push(statsWithoutTerms(store)),
+        (store) => void stores.push(statsOfClientData(store)),
       );
     }
   });
@@ -99,7 +99,7 @@ export async function verifyDirectory(
           damage.push({ kind: "corrupt", path: journalDirectory(path), offset: 0, detail });
         }
         damage.push(...await store.verify((fraction) => onProgress((index + fraction) / engines.length)));
-        stores.push(statsWithoutTerms(store));
+        stores.push(statsOfClientData(store));
       });
     }
   });
@@ -160,9 +160,9 @@ export async function compactDirectory(
         throw asRefusal(path, error);
       });
       try {
-        const before = statsWithoutTerms(store);
+        const before = statsOfClientData(store);
         await store.compact((fraction) => onProgress((index + fraction) / engines.length));
-        const after = statsWithoutTerms(store);
+        const after = statsOfClientData(store);
         // Check again: `lsm` silently skips a table that its background work has found to be damaged in the meantime.
         if (after.damagedFiles > 0) {
           const paths = new Set((await store.verify()).map(({ path }) => path));

@@ -1,0 +1,160 @@
+/**
+ * Runs the transactions that this node coordinates. `actors/dynamo/transaction/transaction.ts` has the rules, and
+ * explains why they are safe. This file sends their reads and changes to the owners and leaders of the keys.
+ */
+
+import { backoffMs } from "../../../storage/util/backoff.ts";
+import { firstReadBytes, needsBytes, withHeadroom } from "../../calls/large_calls.ts";
+import { MIN_LEFT_MS, STEP_BACKOFF } from "../../calls/timeouts.ts";
+import { ChangeBatch, type ChangeSuccess } from "../../dynamo/atomic/batch.ts";
+import { sizeOfChange } from "../../dynamo/atomic/change.ts";
+import type { Finish } from "../../dynamo/atomic/finish.ts";
+import type { AtomicOutcome } from "../../dynamo/atomic/leader.ts";
+import type { LedgerChange } from "../../dynamo/atomic/ledger.ts";
+import type { Part } from "../../dynamo/atomic/part.ts";
+import type { StoredObject } from "../../dynamo/object/object.ts";
+import type { CoordinatorRun } from "../../dynamo/transaction/coordinator_run.ts";
+import {
+  runTransaction,
+  type TransactionHost,
+  type TransactionOutcome,
+} from "../../dynamo/transaction/transaction.ts";
+import { definiteFailure, type ReadCall, type TransactionCall } from "../../messages/coordinator_protocol.ts";
+import type { LeaderRouter } from "../atomic/leader_router.ts";
+import type { Messenger } from "../common/messenger.ts";
+import { type Operations, pauseUntil, perform, type Procedure } from "../common/operation.ts";
+import { ReadOperation } from "../plain/get_operation.ts";
+import { LedgerChoice } from "./ledger_choice.ts";
+
+/**
+ * A transaction may read this many bytes before its call has reserved memory for them. It saves a second run of most
+ * transactions, because their size is unknown until they have been read.
+ */
+const UNRESERVED_BYTES = 256 * 1024;
+
+export class Transactions {
+  readonly ledgers: LedgerChoice;
+  /** The procedures in flight that no caller waits for, such as finishes. A stopping node lets them end. */
+  backgroundTasks = 0;
+  /** How often this node's store has stopped or lost data. */
+  storeFaults = 0;
+
+  constructor(readonly router: LeaderRouter, readonly run: CoordinatorRun) {
+    this.ledgers = new LedgerChoice(router.messenger);
+  }
+
+  *serve(call: TransactionCall): Procedure<TransactionOutcome> {
+    const whyNot = this.router.local.options.whyNoTransactions?.() ?? null;
+    if (whyNot !== null) return definiteFailure("upgrading", whyNot);
+    return yield* runTransaction(new CallHost(this, call), call.parts);
+  }
+}
+
+/** Carries out the steps of one transaction. */
+class CallHost implements TransactionHost {
+  readonly run: CoordinatorRun;
+  readonly createBy: number;
+  readonly deadline: number;
+  readonly maxBytes: number;
+  readonly #router: LeaderRouter;
+  readonly #messenger: Messenger;
+  readonly #operations: Operations;
+
+  constructor(readonly transactions: Transactions, readonly call: TransactionCall) {
+    this.run = transactions.run;
+    this.createBy = call.createBy;
+    this.deadline = call.deadline;
+    this.maxBytes = Math.max(call.maxBytes, UNRESERVED_BYTES);
+    this.#router = transactions.router;
+    this.#messenger = this.#router.messenger;
+    this.#operations = this.#router.local.operations;
+  }
+
+  now(): number {
+    return this.#messenger.now();
+  }
+
+  wallMs(): number {
+    return this.#router.local.wallMs();
+  }
+
+  chooseLedger(): number | null {
+    return this.transactions.ledgers.choose();
+  }
+
+  reachesMajority(partition: number): boolean {
+    return this.transactions.ledgers.reachesMajority(partition);
+  }
+
+  logMark(): number {
+    return this.transactions.storeFaults + this.#messenger.ring.epoch;
+  }
+
+  /** A read asks the leader only if it needs a hold, if the owners disagree, or if the key has an intent. */
+  *read(key: Uint8Array, part: Part): Procedure<AtomicOutcome> {
+    const { deadline, waitForReady, trace, parts } = this.call;
+    const { lanes } = this.#router.local;
+    let maxBytes = firstReadBytes(parts.length);
+    while (part.holdMs === undefined) {
+      const read = new PartRead(this.#router, { key, deadline, waitForReady, trace, maxBytes }, part);
+      const outcome = yield* lanes.reading.withPermit(maxBytes, deadline, perform(read));
+      read.repairReplicas(this.#operations);
+      if (outcome === "not-final") break;
+      if (!needsBytes(outcome)) return outcome;
+      maxBytes = withHeadroom(outcome.neededBytes);
+    }
+    const call = { key, change: part, deadline, createBy: deadline, waitForReady, trace };
+    return yield* this.#router.route(call, this.#messenger.stalls.tick());
+  }
+
+  change(key: Uint8Array, part: Part, onLogged?: (outcome: ChangeSuccess) => void): Procedure<AtomicOutcome> {
+    const { deadline, createBy, waitForReady, hasShortTimeout, arrivedAt, trace } = this.call;
+    const onApplied = onLogged && ((_answer: Uint8Array, outcome: ChangeSuccess) => onLogged(outcome));
+    const call = {
+      key,
+      change: part,
+      deadline,
+      createBy,
+      waitForReady,
+      hasShortTimeout,
+      arrivedAt,
+      trace,
+      onApplied,
+    };
+    const routed = this.#router.route(call, this.#messenger.stalls.tick());
+    return this.#router.local.lanes.forwarding.withPermit(sizeOfChange(part), deadline - MIN_LEFT_MS, routed);
+  }
+
+  send(key: Uint8Array, step: LedgerChange | Finish, isCancelled?: () => boolean): Procedure<AtomicOutcome> {
+    return this.#router.send(key, step, { isCancelled, trace: this.call.trace });
+  }
+
+  spawn(procedure: Procedure<void>): void {
+    const { transactions } = this;
+    transactions.backgroundTasks++;
+    this.#operations.run(procedure, () => transactions.backgroundTasks--);
+  }
+
+  wait(onWaiting: (wake: () => void) => void, deadline: number): Procedure<boolean> {
+    return this.#operations.waitForWake(onWaiting, deadline);
+  }
+
+  *pause(failures: number): Procedure<void> {
+    const { random } = this.#messenger.context.environment;
+    yield* pauseUntil(this.now() + backoffMs(STEP_BACKOFF, failures, random.next()));
+  }
+}
+
+/** A linearizable read that answers as the key's leader would: by running the part on the object. */
+class PartRead extends ReadOperation<AtomicOutcome> {
+  constructor(readonly router: LeaderRouter, call: ReadCall, readonly part: Part) {
+    super(router.messenger, call, { kind: "majority" }, router.local.options);
+  }
+
+  protected override present(object: StoredObject | null): AtomicOutcome {
+    const { clusterId } = this.messenger.ring;
+    const of = { key: this.call.key, clusterId, types: this.router.local.types };
+    const nowMs = this.begunWallMs();
+    return new ChangeBatch(of, object, nowMs && Math.trunc(nowMs), [this.part]).outcome(0, null);
+  }
+}

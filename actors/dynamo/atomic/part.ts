@@ -1,0 +1,83 @@
+/**
+ * A part is everything that a transaction does to one key: checks, and then changes. It runs as one atomic change, and
+ * its answer is a report for the transaction's coordinator (`../transaction/transaction.ts`).
+ */
+
+import {
+  array,
+  encodeWhole,
+  flag,
+  type Layout,
+  nullable,
+  optional,
+  sized,
+  struct,
+  text,
+  u16,
+  u32,
+  u64,
+  u8,
+} from "../../../storage/util/binary.ts";
+import { assert } from "../../../storage/util/assert.ts";
+import { readWhole } from "../../../storage/util/byte_reader.ts";
+import type { TransactionAttempt } from "../object/intent.ts";
+import type { Dot } from "../object/version_vector.ts";
+import type { AtomicChange } from "./change_layout.ts";
+
+export type Part = AtomicChange & { readonly kind: "part" };
+
+/** What running a part has found out. */
+export interface PartFindings {
+  /** The positions of the checks that have failed. If there are any, no change has run. */
+  readonly failedChecks: readonly number[];
+  /** Whether a failed check can never pass again, because it names a version that has been replaced. */
+  readonly hasFailedForGood: boolean;
+  /** The answer of each change that has run. */
+  readonly answers: readonly (Uint8Array | null)[];
+  /** When the value on which the part depends expires. Absent if it never does, or if the part depends on none. */
+  readonly expiresMs?: number | undefined;
+}
+
+export interface PartReport extends PartFindings {
+  /** Names the state that the part has found (see {@link nameState}). Empty if that state has no version. */
+  readonly state: string;
+  /** Whether that state comes from a plain write. */
+  readonly isPlain: boolean;
+}
+
+const answer = struct({ flags: u8, bytes: nullable(1, "follows", sized(u32)) });
+const report: Layout<PartReport> = struct({
+  flags: u8,
+  hasFailedForGood: flag(1),
+  isPlain: flag(2),
+  expiresMs: optional(4, u64),
+  state: text(u8),
+  failedChecks: array(u16, u16),
+  answers: array<Uint8Array | null>(u16, {
+    write: (to, bytes) => answer.write(to, { bytes }),
+    read: (from) => answer.read(from).bytes,
+  }),
+});
+
+export function encodeReport(found: PartReport): Uint8Array {
+  return encodeWhole(report, found);
+}
+
+export function decodeReport(bytes: Uint8Array | null): PartReport {
+  const found = bytes && readWhole(bytes, report.read);
+  assert(found !== null, "the answer to a part is not a report");
+  return found;
+}
+
+/**
+ * Names the state of a key by the origin of its winner, and by whether it exists. Unlike a context, the name survives
+ * a rewrite and an aborted intent, and changes when the value expires.
+ */
+export function nameState({ writerId, counter }: Dot, exists: boolean): string {
+  return `${writerId}${exists ? "+" : "-"}${counter}`;
+}
+
+/** Whether a change is a part that stores its effect as an intent. */
+export function isPrepare(change: AtomicChange): change is Part & { readonly attempt: TransactionAttempt } {
+  return change.kind === "part" && change.attempt !== undefined && change.changes.length > 0;
+}

@@ -1,0 +1,217 @@
+/**
+ * Transactions: how several keys change together or not at all. Dynamo has nothing of this kind; the protocol is close
+ * to that of DynamoDB (Idziorek et al., "Distributed Transactions at Scale in Amazon DynamoDB", USENIX ATC 2023).
+ *
+ * The problem: a transfer takes money from one account and adds it to another. Each key has its own leader
+ * (`../atomic/leader.ts`), and no log orders the changes of both.
+ *
+ * The naive attempt: change one key after the other. Then a reader sees the money in neither account, and a crash in
+ * between loses it. Classic two-phase commit cures that, but leaves both keys locked while its coordinator is down.
+ *
+ * The idea: keep the locks and the decision in linearizable keys, so that any node can complete what a dead coordinator
+ * has begun. The node that receives the request runs attempts, each with a new number, until one ends the transaction:
+ *
+ *  1. Prepare. The leader of each written key runs the key's part (`../atomic/part.ts`), and stores the effect beside
+ *     the value, as an intent (`../object/intent.ts`). The other keys are read at the same time.
+ *  2. Validate. Once all intents are stored, the keys without one are read again, and must be unchanged. So there is an
+ *     instant, between the two rounds, at which every key was as the transaction has found it.
+ *  3. Commit, by one atomic change of a ledger (`../atomic/ledger.ts`). The caller then gets its answer.
+ *  4. Finish. Each leader turns its intent into a value (`../atomic/finish.ts`).
+ *
+ * A transaction that only reads ends after step 2, and writes nothing. One that has a single key is an ordinary atomic
+ * change. An attempt that fails before step 3 has no effect, even if a prepare is in doubt, so it can be retried.
+ *
+ * Whoever meets an intent waits for its finish. If that does not come, the key's leader asks the ledger to decide,
+ * which aborts the attempt unless it has committed. The leader then finishes the key itself, but from a new read: the
+ * ledger forgets an attempt once all its keys are finished, so "aborted" may also mean "committed long ago". Timeouts
+ * therefore decide only who waits (`waiting.ts`), and never what is true.
+ *
+ * Like the leader's rules, these are generators without I/O. The coordinator and a model in `tests/models/` drive them.
+ */
+
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { ChangeSuccess } from "../atomic/batch.ts";
+import type { PartChange } from "../atomic/change_layout.ts";
+import type { AtomicOutcome, Procedure } from "../atomic/leader.ts";
+import type { LedgerChange } from "../atomic/ledger.ts";
+import type { Finish } from "../atomic/finish.ts";
+import { decodeReport, type Part } from "../atomic/part.ts";
+import type { Shown } from "../object/conflicts.ts";
+import type { Failure } from "../quorum/failure.ts";
+import { Attempt } from "./attempt.ts";
+import type { CoordinatorRun } from "./coordinator_run.ts";
+
+/** What a transaction does to one key. A key has at most one part. */
+export interface TransactionPart {
+  /** The key in its stored form. */
+  readonly key: Uint8Array;
+  /** Contexts that the key must match, as in a compare-and-set. An empty context demands that the key is absent. */
+  readonly checks: readonly Uint8Array[];
+  /** The changes, which run in this order if all checks of all keys pass. */
+  readonly changes: readonly PartChange[];
+  /** Whether the result includes the key's values. Only for a part without changes. */
+  readonly showsValues?: boolean | undefined;
+}
+
+/** The result of one part. `values` is empty unless the part has asked for them. */
+export interface PartResult extends Shown {
+  /** The context of the key after a commit, or of the values that were read. Otherwise empty. */
+  readonly context: Uint8Array;
+  /** The positions of the part's checks that have failed. */
+  readonly failedChecks: readonly number[];
+  /** After a commit, the answer of each change: the sum for an increment, otherwise null. */
+  readonly answers: readonly (Uint8Array | null)[];
+}
+
+export interface TransactionSuccess {
+  /** Distinguishes a success from a failure. */
+  readonly ok: true;
+  /** False if a check has failed, in which case nothing was written. */
+  readonly isCommitted: boolean;
+  /** One result for each part, in the same order. */
+  readonly parts: readonly PartResult[];
+}
+
+/** A failure that is not `definite` means that all changes may have taken effect, or none. */
+export type TransactionOutcome = TransactionSuccess | Failure;
+
+/** The operations that one transaction needs from its node. All times are on the monotonic clock. */
+export interface TransactionHost {
+  readonly run: CoordinatorRun;
+  /** The end of the call's lease. No intent is created after it. */
+  readonly createBy: number;
+  /** When the caller stops waiting. */
+  readonly deadline: number;
+  /** The most memory that the values in the result may take. A larger result fails with `neededBytes`. */
+  readonly maxBytes: number;
+  now(): number;
+  /** The cluster's time, in milliseconds since the Unix epoch. It only orders conflicts, so it need not be exact. */
+  wallMs(): number;
+  /** Returns a partition for the ledger of a new attempt; null if none seems to have a majority. */
+  chooseLedger(): number | null;
+  /** Whether a majority of the partition's owners seems to be reachable. */
+  reachesMajority(partition: number): boolean;
+  /** Runs a part without changes, as a linearizable read. */
+  read(key: Uint8Array, part: Part): Procedure<AtomicOutcome>;
+  /**
+   * Has the key's leader run a part, within the call's lease. In a cluster of one node, `onLogged` is called as soon as
+   * the effect is in the node's log, before that is synced.
+   */
+  change(key: Uint8Array, part: Part, onLogged?: (outcome: ChangeSuccess) => void): Procedure<AtomicOutcome>;
+  /** Returns a number that changes whenever unsynced records may have been lost, or the ring has changed. */
+  logMark(): number;
+  /**
+   * Has the key's leader run a step that may outlive the call. The step fails definitely if `isCancelled` returns true
+   * before its version is created.
+   */
+  send(key: Uint8Array, step: LedgerChange | Finish, isCancelled?: () => boolean): Procedure<AtomicOutcome>;
+  /** Runs a procedure beside the calling one. */
+  spawn(procedure: Procedure<void>): void;
+  /** Waits until the function that `onWaiting` gets is called. Returns false if `deadline` comes first. */
+  wait(onWaiting: (wake: () => void) => void, deadline: number): Procedure<boolean>;
+  /** Backs off for a random time that grows with the number of failures. */
+  pause(failures: number): Procedure<void>;
+}
+
+/** A hold lasts twice as long as the previous attempt took, plus `minMs`, but at most `maxMs`. */
+const HOLD = { minMs: 50, maxMs: 1_000 };
+const NO_CONTEXT = new Uint8Array(0);
+
+const CONTENDED: Failure = {
+  ok: false,
+  code: "overloaded",
+  message: "other calls keep changing the transaction's keys; nothing was changed",
+  definite: true,
+};
+const NO_LEDGER: Failure = {
+  ok: false,
+  code: "quorum-unmet",
+  message: "a transaction needs a majority of the owners of its ledger, but too few nodes can be reached",
+  definite: true,
+};
+
+export function* runTransaction(
+  host: TransactionHost,
+  parts: readonly TransactionPart[],
+): Procedure<TransactionOutcome> {
+  if (parts.length === 1) return yield* runOnOneKey(host, parts[0]!);
+  const mayWrite = parts.some(({ changes }) => changes.length > 0);
+  const beganUs = host.run.chooseAge(host.wallMs());
+  let failure = CONTENDED;
+  let failures = 0;
+  let holdMs = 0;
+  while (host.now() < host.createBy) {
+    const ledger = mayWrite ? host.chooseLedger() : 0;
+    if (ledger === null) return NO_LEDGER;
+    const begunAt = host.now();
+    const end = yield* new Attempt(host, parts, host.run.begin(ledger, beganUs), holdMs).run();
+    switch (end.kind) {
+      case "answered":
+        return summarize(parts, end.outcomes);
+      case "read-changed":
+        holdMs = Math.min(HOLD.maxMs, HOLD.minMs + 2 * Math.ceil(host.now() - begunAt));
+        break;
+      case "aborted":
+        break;
+      case "failed":
+        if (!isTransient(end.failure)) return end.failure;
+        failure = end.failure;
+        yield* host.pause(failures++);
+        break;
+      case "in-doubt":
+        return end.failure;
+    }
+  }
+  return host.createBy < host.deadline ? { ...failure, code: "overloaded", isLate: true } : failure;
+}
+
+function* runOnOneKey(host: TransactionHost, whole: TransactionPart): Procedure<TransactionOutcome> {
+  const { key, checks, changes, showsValues } = whole;
+  const part = { kind: "part", checks, changes, showsValues: showsValues === true } as const;
+  const outcome = yield* changes.length === 0 ? host.read(key, part) : host.change(key, part);
+  if (!outcome.ok) return outcome;
+  const result = summarize([whole], [outcome]);
+  if (changes.length > 0) host.run.counts[result.isCommitted ? "committed" : "aborted"]++;
+  return result;
+}
+
+/** Whether another attempt may succeed. A missing majority is reported at once, as it is for a single key. */
+function isTransient({ code, neededBytes }: Failure): boolean {
+  if (neededBytes !== undefined) return false;
+  return code === "overloaded" || code === "timeout" || code === "ring-changing" || code === "unavailable";
+}
+
+function summarize(
+  parts: readonly TransactionPart[],
+  outcomes: readonly ChangeSuccess[],
+): TransactionSuccess {
+  const reports = outcomes.map(({ answer }) => decodeReport(answer));
+  const isCommitted = reports.every(({ failedChecks }) => failedChecks.length === 0);
+  const results = outcomes.map(({ values, winner, isDeleted, context }, at): PartResult => {
+    const { failedChecks, answers } = reports[at]!;
+    const { changes, showsValues } = parts[at]!;
+    // The context of an aborted intent would cover a version that the caller has not seen.
+    const hasContext = changes.length > 0 ? isCommitted : showsValues;
+    return {
+      values,
+      ...(winner !== undefined && { winner }),
+      ...(isDeleted && { isDeleted }),
+      context: hasContext ? context : NO_CONTEXT,
+      failedChecks,
+      answers: isCommitted ? answers : [],
+    };
+  });
+  return { ok: true, isCommitted, parts: results };
+}
+
+/**
+ * Returns why a transaction is beyond the limits, or null. `sizeBytes` is the size of its keys, contexts and values.
+ */
+export function checkTransactionSize(keys: number, sizeBytes: number): Failure | null {
+  const { transactionKeys, transactionBytes } = LIMITS;
+  if (keys <= transactionKeys && sizeBytes <= transactionBytes) return null;
+  const excess = keys > transactionKeys
+    ? `${keys} keys, the limit is ${transactionKeys}`
+    : `${sizeBytes} bytes, the limit is ${transactionBytes}`;
+  return { ok: false, code: "too-large", message: `the transaction has ${excess}`, definite: true };
+}
