@@ -13,6 +13,7 @@ import type { Cluster } from "../../net/test_cluster/cluster.ts";
 import { SIMULATED_PATH } from "../../net/test_cluster/machine.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
+import { hasMetConflict } from "./checkers/conflicts.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";
 import type { PortViews } from "./checkers/evidence.ts";
 import { untilExpired } from "./checkers/expired.ts";
@@ -76,8 +77,10 @@ export async function endingOf(
     for (const key of [...keysOf(plan), "last"]) {
       const verb = typeOf(key) === "anytype" ? "MULTI reads" : index % 2 ? "get" : "GET";
       const isAtomic = isLinearizable(key) || typeOf(key) === "overwritten";
-      if (isAtomic) await caller.atomic!.call(verb, key, { isFinal: true });
-      else await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
+      const read = isAtomic
+        ? await caller.atomic!.call(verb, key, { isFinal: true })
+        : await caller.get(key, { timeoutMs: FINAL_TIMEOUT_MS, quorum: n, isFinal: true });
+      if (hasMetConflict(read)) await caller.atomic!.call("get", key, { isFinal: true });
     }
     if (strings && index === clients.length - 1) {
       ports.push(...await readAtPorts(keysOf(plan), client, strings, n));
@@ -128,7 +131,11 @@ export async function readAtPorts(
   for (const key of keys.filter((key) => isLinearizable(key) || typeOf(key) === "string")) {
     const { values } = await client.get(key, { r, timeoutMs: FINAL_TIMEOUT_MS });
     const native = values.map((value) => new TextDecoder().decode(value)); // may be invalid UTF-8 (a collection)
-    views.push({ key, native, redis: (await strings.get(key)).texts() });
+    const redis = await strings.get(key).then((found) => found.texts(), (error: Error) => {
+      if (!hasMetConflict({ error: error.message })) throw error;
+      return [error.message];
+    });
+    views.push({ key, native, redis });
   }
   return views;
 }

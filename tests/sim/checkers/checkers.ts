@@ -26,6 +26,7 @@ import {
   siblingsAreConcurrent,
   valuesAreReal,
 } from "./client_checkers.ts";
+import { conflictsHaveCauses } from "./conflicts.ts";
 import {
   nodesAreSound,
   nothingPilesUp,
@@ -53,6 +54,7 @@ const SENTENCES: readonly (readonly [Sentence, readonly Checker[]])[] = [
   [2, [
     atomicCallsAreLinearizable,
     refusalsHaveCauses,
+    conflictsHaveCauses,
     portsAgree,
     changesUndoNoOverwrite,
     racesLeaveNoSiblings,

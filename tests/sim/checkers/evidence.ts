@@ -86,7 +86,7 @@ export interface PortViews {
   readonly key: string;
   /** The values that a plain `get` returned when it read all replicas. */
   readonly native: readonly string[];
-  /** The reply to the Redis command `GET`: one value, `WRONGTYPE`, or an empty list if the key is absent. */
+  /** The reply to the Redis command `GET`: one value, an error, or an empty list if the key is absent. */
   readonly redis: readonly string[];
 }
 

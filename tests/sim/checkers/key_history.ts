@@ -21,6 +21,7 @@
  * covers. A plain write, even a failed one, must not remove an atomic write that began after it had ended.
  */
 
+import { hasMetConflict } from "./conflicts.ts";
 import { type ClientOperation, harmlessFromMs } from "./history.ts";
 import { type KeyType, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
@@ -61,6 +62,8 @@ export class KeyHistory {
   readonly #once: Writes;
   /** The `expire` calls that may have changed the key's time to live. */
   readonly #changes: readonly ClientOperation[];
+  /** The Redis writes that were refused because of a conflict. Such a command may store the winner as a new version. */
+  readonly #refused: readonly ClientOperation[];
   /** Maps each written value to the index of its write in `writes`. */
   readonly #byValue = new Map<string, number>();
   /** The successful reads by id, for looking up the read whose context a write used. */
@@ -87,6 +90,9 @@ export class KeyHistory {
     this.writes = operations.filter(({ kind }) => kind === "put" || kind === "del");
     this.#once = this.#where(({ isTwice }) => terms.strict || !isTwice);
     this.#changes = operations.filter(({ kind, outcome }) => kind === "expire" && outcome !== "failed");
+    this.#refused = operations.filter((call) =>
+      hasMetConflict(call) && (call.kind === "expire" || call.verb === "APPEND")
+    );
     this.type = typeOf(operations[0]?.key ?? "");
     for (const read of this.reads) this.#causes.set(read.id, read);
     for (const [index, { value }] of this.writes.entries()) {
@@ -263,6 +269,7 @@ export class KeyHistory {
     const changes = [
       ...this.writes.filter(({ adds, outcome }) => adds && outcome !== "failed"),
       ...this.#changes,
+      ...this.type === "counter" ? this.#refused : [],
     ]
       .filter((change) => change.startMs < read.endMs && (this.type === "shared" || isRacing(change)));
     const lastMs = Math.max(...changes.map(latestMs));
@@ -273,13 +280,16 @@ export class KeyHistory {
   }
 
   /**
-   * Returns the values of plain writes that an unsuccessful compare-and-set may have stored again as a new version.
-   * Such a value can outlive a concurrent plain write that the compare-and-set did not see.
+   * Returns the values of plain writes that an unsuccessful compare-and-set or a refused Redis write may have stored
+   * again as a new version. Such a value can outlive a concurrent plain write that the call did not see.
    */
   #rewritten(read: ClientOperation): Writes {
     const plain = this.writes.filter(({ verb, outcome }) => verb === undefined && outcome !== "failed");
-    const swaps = this.writes.filter((swap) =>
-      swap.verb === "compareAndSet" && swap.outcome !== "ok" && swap.startMs < read.endMs &&
+    const unsuccessful = this.writes.filter(({ verb, outcome }) =>
+      verb === "compareAndSet" && outcome !== "ok"
+    );
+    const swaps = [...unsuccessful, ...this.#refused].filter((swap) =>
+      swap.startMs < read.endMs &&
       plain.some((write) =>
         write.startMs < swap.endMs && (swap.startMs <= write.endMs || this.#mayBeLate(write))
       )

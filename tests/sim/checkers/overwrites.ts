@@ -8,6 +8,7 @@
 
 import { typeOf } from "../plans/key_types.ts";
 import { isRead } from "./atomic_effects.ts";
+import { hasMetConflict } from "./conflicts.ts";
 import type { Evidence, Violation } from "./evidence.ts";
 import { type ClientOperation, describe } from "./history.ts";
 import { RACE_MS, WRITE_TIME_ERROR_MS } from "./key_history.ts";
@@ -40,11 +41,17 @@ export function racesLeaveNoSiblings(facts: Facts): Violation[] {
   const isQuick = ({ outcome, startMs, endMs }: ClientOperation) =>
     outcome === "ok" && endMs - startMs < PROMPT_MS / 2;
   return judgedCalls(facts).flatMap((calls) => {
-    const untilMs = firstStartMs(calls.filter((call) => !isRead(call) && !isQuick(call)));
-    return calls.filter(({ endMs, losers = [] }) => endMs < untilMs && losers.length > 0).map((read) => ({
+    const ofKey = facts.operations.filter(({ key }) => key === calls[0]?.key);
+    const happened = ofKey.filter(({ outcome }) => outcome !== "failed");
+    const untilMs = firstStartMs(
+      happened.filter((call) => !isRead(call) && !isQuick(call) || isPlain(call) && !isPrompt(call, facts.n)),
+    );
+    return ofKey.filter((call) => call.endMs < untilMs && (call.losers?.length || hasMetConflict(call))).map((
+      call,
+    ) => ({
       checker: "the loser of a race is a sibling",
-      key: read.key,
-      detail: `${describe(read)}, beside [${read.losers}]`,
+      key: call.key,
+      detail: `${describe(call)}${call.losers ? `, beside [${call.losers}]` : ""}`,
     }));
   });
 }

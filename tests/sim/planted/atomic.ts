@@ -22,15 +22,23 @@ import { Merger } from "../../../actors/replica_store/merger.ts";
 import { Terms } from "../../../actors/replica_store/terms.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Bug } from "./bug.ts";
-import { inRounds, type WrittenPlan } from "./script.ts";
+import { INFORMED, inRounds, type WrittenPlan } from "./script.ts";
 import type { Race } from "./race.ts";
 import * as races from "./races.ts";
 import { substituteCreate } from "./versions.ts";
 
-/** In every round, two clients `put` concurrent values (siblings). A third client then appends without reading. */
+/**
+ * In every round, two clients `put` concurrent values (siblings), and the first one deletes its own. A third client then
+ * appends to the key, which counts as deleted.
+ */
 const BESIDE_SIBLINGS: WrittenPlan = {
   types: ["shared", "shared", "shared"],
-  clients: inRounds({ rounds: 3, everyMs: 300 }, [["put"]], [["put"]], [["APPEND", 100]]),
+  clients: inRounds(
+    { rounds: 3, everyMs: 300 },
+    [["put"], ["get", 20], ["del", 90, INFORMED]],
+    [["put", 60]],
+    [["APPEND", 150]],
+  ),
 };
 
 /** The bugs in atomic changes that are obvious enough to show in a simulated history, without a scripted race. */

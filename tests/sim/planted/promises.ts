@@ -66,7 +66,9 @@ async function playAtPorts(): Promise<Violation[]> {
     ports = await readAtPorts([race.history.operations[0]!.key], race.client, strings, 3);
     strings.close();
   });
-  return [...violations, ...portsAgree({ ending: { ports } })];
+  // If the key shows two values, the race's own last GET fails as well.
+  const disagreements = portsAgree({ ending: { ports } });
+  return disagreements.length > 0 ? disagreements : violations;
 }
 
 async function playUnmended(type: KeyType, plan: WrittenPlan): Promise<readonly Violation[]> {
