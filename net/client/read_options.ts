@@ -13,6 +13,8 @@ import type { AskKind } from "../../actors/runtime/messages.ts";
 import { flag, hexId, integer, list, nullable, type Schema, SchemaError } from "../../storage/util/schema.ts";
 import { ADMIN_REQUESTS } from "../wire/messages/admin.ts";
 import {
+  type AtomicIncrementOptions,
+  type AtomicSetOptions,
   type Bytes,
   type CallOptions,
   type CompareAndSetOptions,
@@ -158,6 +160,12 @@ const KNOWN = {
   } satisfies Schemas<CompareAndSetOptions>,
   updateAtomically: { ...CALL, merge, ttlMs: nullable(number) } satisfies Schemas<UpdateAtomicallyOptions>,
   increment: { ...CALL, ttlMs: number } satisfies Schemas<IncrementOptions>,
+  commit: CALL,
+  transact: CALL,
+  "a transaction's set": { ttlMs: number, expiresAtMs: time, contentType: nullable(text) } satisfies Schemas<
+    AtomicSetOptions
+  >,
+  "a transaction's increment": { ttlMs: number } satisfies Schemas<AtomicIncrementOptions>,
   lock: {
     ...CALL,
     ttlMs: integer(100, 24 * 3_600_000),

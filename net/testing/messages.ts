@@ -27,11 +27,12 @@ import {
   RENEW,
   RENEWED,
 } from "../wire/messages/key_messages.ts";
+import { TRANSACT, TRANSACTED } from "../wire/messages/transaction_messages.ts";
 
 /** All messages. */
 export const MESSAGES: readonly Message<never>[] = [
   ...[HELLO, WELCOME, REFUSED, PING, PONG, ABOUT],
-  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE, RENEW, RENEWED, LISTED],
+  ...[GET, PUT, GOT, DONE, FAILED, CHANGE, CHANGED, NOTICE, RENEW, RENEWED, LISTED, TRANSACT, TRANSACTED],
   ...[READ, READ_ANSWER, WRITE, WRITE_ANSWER, KEEP, READ_HINT, STORED, PROBE, PROBED, APPLY, APPLIED],
   ...[CONTROL, CONTROL_REPLY, ADMIN, ADMIN_REPLY],
 ] as unknown as readonly Message<never>[];

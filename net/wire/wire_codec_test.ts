@@ -26,7 +26,7 @@ Deno.test("every message type keeps its number in the wire protocol, and no numb
   assertEquals(table, [
     ...["1 hello", "2 welcome", "3 refused", "4 ping", "5 pong", "6 about"],
     ...["16 get", "17 put", "18 got", "19 done", "20 failed", "21 change", "22 changed", "23 notice"],
-    ...["24 renew", "25 renewed", "26 listed"],
+    ...["24 renew", "25 renewed", "26 listed", "27 transact", "28 transacted"],
     ...["32 read", "33 read-answer", "34 write", "35 write-answer", "36 keep", "37 read-hint", "38 stored"],
     ...["39 probe", "40 probed", "41 apply", "42 applied"],
     ...["48 control", "49 control-reply", "50 admin", "51 admin-reply"],

@@ -164,6 +164,13 @@ export const clientChange = checked(
   "Redis commands or a step of a transaction, which only a node may send",
 ) as Layout<Extract<LaidOut<typeof anyChange>, { readonly kind: typeof CLIENT_KINDS[number] }>>;
 
+/** The changes that a part of a client's transaction may contain. */
+export const clientPartChange = checked(
+  partChange,
+  ({ kind }) => kind !== "commands",
+  "Redis commands, which only a node may send",
+) as Layout<PartChange>;
+
 /**
  * A change that returns the values like a read, but also settles the key like a write, so that no earlier failed change
  * can still take effect (`leader.ts`). It deletes the key only if the key is absent, so it never changes anything. A

@@ -44,6 +44,7 @@ import {
   RENEW,
   RENEWED,
 } from "../../wire/messages/key_messages.ts";
+import { TRANSACT, TRANSACTED } from "../../wire/messages/transaction_messages.ts";
 
 /** What happened to a message in transit. */
 export type MessageFate =
@@ -157,6 +158,14 @@ export const READINGS: ReadonlyMap<number, Reading> = new Map([
   reading(RENEW, ({ length }) => ({ text: `${length} watches` })),
   reading(RENEWED, ({ isUnchanged }) => ({ text: `${isUnchanged.filter(Boolean).length} unchanged` })),
   reading(LISTED, ({ entries }) => ({ text: `${entries.length} entries` })),
+  reading(
+    TRANSACT,
+    ({ parts }) => ({ text: parts.map(({ key }) => decodeUtf8(key)).join(", "), asks: "request" }),
+  ),
+  reading(
+    TRANSACTED,
+    ({ isCommitted }) => ({ text: isCommitted ? "committed" : "not committed", answers: "request" }),
+  ),
   reading(READ, ({ key }) => ({ key: decodeUtf8(key), asks: "read" })),
   reading(READ_ANSWER, (answer) => ({
     text: answer.ok ? (answer.object ? "found" : "missing") : answer.code,

@@ -35,6 +35,7 @@ import {
   RENEW,
   RENEWED,
 } from "../../wire/messages/key_messages.ts";
+import { TRANSACT, TRANSACTED } from "../../wire/messages/transaction_messages.ts";
 import { READINGS, type Spoken, spokenIn } from "./tap.ts";
 
 function frameOf<T>(message: Message<T>, body: T, number = 0): Uint8Array<ArrayBuffer> {
@@ -153,6 +154,8 @@ const CONVERSATION: readonly [way: string, bytes: Uint8Array, words: string][] =
   ["c>n1", frameOf(RENEW, [{ key, state: "" }, { key, state: "old" }], 6), "renew 2 watches"],
   ["n1>c", frameOf(RENEWED, { ok: true, isUnchanged: [true, false] }, 6), "renewed 1 unchanged"],
   ["n1>c", frameOf(LISTED, { ok: true, entries: [], next: key }, 6), "listed 0 entries"],
+  ["c>n1", frameOf(TRANSACT, { parts: [{ key, checks: [], changes: [] }] }, 7), "transact key1"],
+  ["n1>c", frameOf(TRANSACTED, { ok: true, isCommitted: true, parts: [] }, 7), "transacted key1 committed"],
   ["n2>n1", frameOf(WRITE, { ...place, gcRound: 0, key, object: value }), "write key1 (repair)"],
   [
     "n1>n2",

@@ -10,6 +10,7 @@ import {
   filledKeys,
   idleWatches,
   type Rows,
+  type RowScene,
   type Sizes,
   someKey,
   somePrefix,
@@ -28,6 +29,15 @@ function setAll(client: Client, keys: readonly string[]): Promise<unknown> {
   return client.setMany(keys.map((key) => [key, VALUE]), PATIENT);
 }
 
+/** The two accounts of a transfer. Consecutive transfers use different ones. */
+function accountsOf({ n }: RowScene): [from: string, to: string] {
+  return [`source:${n % 100}`, `target:${n % 100}`];
+}
+
+function tenKeys(scene: RowScene): string[] {
+  return times(10, (digit) => somePrefix(scene) + digit);
+}
+
 export function fillNative(client: Client, sizes: Sizes): Promise<unknown> {
   return setAll(client, filledKeys(sizes));
 }
@@ -38,6 +48,7 @@ export const NATIVE_ROWS: Rows<Client> = {
   "get": (client, scene) => client.get(someKey(scene)),
   "get, linearizable": (client, scene) => client.get(someKey(scene), { linearizable: true }),
   "getMany": (client, { batch }) => client.getMany(times(batch, userKey)),
+  "getMany, 10 linearizable": (client, scene) => client.getMany(tenKeys(scene), { linearizable: true }),
   "list 10 with a tag": async (client) =>
     expectCount(10, await Array.fromAsync(client.list({ prefix: TAG, limit: 10 }))),
   "list 10 without a tag": async (client, scene) =>
@@ -62,6 +73,21 @@ export const NATIVE_ROWS: Rows<Client> = {
   "update": (client, { n }) => client.update(`cart:${n % 100}`, () => VALUE, { merge: () => VALUE }),
   "updateAtomically": (client, { n }) => client.updateAtomically(`stock:${n % 100}`, () => VALUE),
   "compareAndSet": (client) => client.compareAndSet(`new:${crypto.randomUUID()}`, VALUE),
+  "increment, two keys without a transaction": (client, scene) => {
+    const [from, to] = accountsOf(scene);
+    return Promise.all([client.increment(from, -1), client.increment(to, 1)]);
+  },
+  "atomic, transfer by increments": (client, scene) => {
+    const [from, to] = accountsOf(scene);
+    return client.atomic().increment(from, -1).increment(to, 1).commit();
+  },
+  "transact, transfer": (client, scene) =>
+    client.transact(async (tx) => {
+      const [from, to] = accountsOf(scene);
+      const [source, target] = await tx.getMany<number>([from, to]);
+      tx.set(from, (source!.json() ?? 0) - 1);
+      tx.set(to, (target!.json() ?? 0) + 1);
+    }),
   "lock": async (client, { n }) => (await client.lock(`lock:${n}`)).release(),
   "setMany": (client, scene) => setAll(client, batchKeys(scene)),
   "deleteMany": {
@@ -98,6 +124,7 @@ export const KV_ROWS: Rows<Deno.Kv> = {
   "getMany": async (kv, { batch }) => {
     for (const keys of chunksOf(times(batch, (index) => [userKey(index)]), KV_READ)) await kv.getMany(keys);
   },
+  "getMany, 10 linearizable": (kv, scene) => kv.getMany(tenKeys(scene).map((key) => [key])),
   "list 10 with a tag": (kv) => listKv(kv, TAG, 10),
   "list 10 without a tag": (kv, scene) => listKv(kv, somePrefix(scene), 10),
   "keys and getMany, 10 without a tag": (kv, scene) => listKv(kv, somePrefix(scene), 10),
@@ -123,6 +150,17 @@ export const KV_ROWS: Rows<Deno.Kv> = {
   "compareAndSet": (kv) => {
     const key = [`new:${crypto.randomUUID()}`];
     return kv.atomic().check({ key, versionstamp: null }).set(key, VALUE).commit();
+  },
+  "atomic, transfer by increments": (kv, scene) => {
+    const [from, to] = accountsOf(scene);
+    // A sum wraps around at 2^64, and cannot be negative. Its keys hold no ordinary numbers, so they need other names.
+    return kv.atomic().sum([from, "sum"], 2n ** 64n - 1n).sum([to, "sum"], 1n).commit();
+  },
+  "transact, transfer": async (kv, scene) => {
+    const [from, to] = accountsOf(scene);
+    const [source, target] = await kv.getMany<[number, number]>([[from], [to]]);
+    await kv.atomic().check(source, target)
+      .set(source.key, (source.value ?? 0) - 1).set(target.key, (target.value ?? 0) + 1).commit();
   },
   "setMany": (kv, scene) => commitAll(kv, batchKeys(scene), VALUE),
   "deleteMany": {

@@ -17,6 +17,7 @@ const WRITES: Readonly<Record<string, AbortableWrite>> = {
   setMany: (client, key, options) => client.setMany([[key, 1]], options),
   deleteMany: (client, key, options) => client.deleteMany([key], options),
   increment: (client, key, options) => client.increment(key, 1, options),
+  commit: (client, key, options) => client.atomic().set(key, 1).set("other", 1).commit(options),
 };
 
 /** A far client ends each write while it is on its way. Then a near client writes the key. */

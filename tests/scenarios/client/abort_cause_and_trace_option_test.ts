@@ -28,6 +28,11 @@ const KEY_CALLS: Readonly<Record<string, Call>> = {
   compareAndSet: (client, options) => client.compareAndSet("compareAndSet", 1, options),
   updateAtomically: (client, options) => client.updateAtomically("updateAtomically", () => 1, options),
   increment: (client, options) => client.increment("increment", 1, options),
+  commit: (client, options) => client.atomic().set("commit", 1).set("commit too", 1).commit(options),
+  transact: (client, options) =>
+    client.transact((tx) => tx.get("transact").then(() => tx.set("transact too", 1)), options),
+  linearizableGetMany: (client, options) =>
+    client.getMany(KEYS.slice(0, 2), { ...options, linearizable: true }),
   lock: (client, options) => client.lock("lock", options).then((lock) => lock.release()),
 };
 const CALLS: Readonly<Record<string, Call>> = {
