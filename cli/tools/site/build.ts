@@ -65,11 +65,16 @@ export async function buildSite(out: string, base: string, repository?: string):
     for (const [place, path] of Object.entries(COPIES)) copy(place, path);
     const api = join(folder, "pages/public/api");
     await buildApiReference(api, base);
+    const followTheme = read("cli/tools/site/vitepress/follow_theme.js") as string;
+    write("pages/public/api/darkmode_toggle.js", followTheme);
     pages.set(API_PAGE, pages.get(API_PAGE)! + listExports(api, base));
     for (const [place, path] of pictures) copy(`pages/${place}`, path);
     for (const [place, text] of pages) write(`pages/${place}`, text);
     write("site.json", JSON.stringify({ base, repository, sidebar: readSidebar(contents) }));
-    write("pages/public/playground.html", await buildPlayground({ manual: "./" }));
+    write(
+      "pages/public/playground.html",
+      `${await buildPlayground({ manual: "./" })}<script>${followTheme}</script>`,
+    );
     await runDeno(folder, "install", "--quiet", "--frozen");
     await runDeno(folder, "run", "--quiet", "--frozen", "-A", "vitepress", "build");
     rmSync(out, { recursive: true, force: true });
@@ -93,8 +98,13 @@ export function serveSite(folder: string, base: string): Deno.HttpServer<Deno.Ne
     const path = new URL(url).pathname.replace(/\/$/, "/index.html");
     const body = path.startsWith(base) &&
       await Deno.readFile(join(folder, path.slice(base.length))).catch(() => null);
-    const headers = { "content-type": MEDIA_TYPES[extname(path)] ?? "application/octet-stream" };
-    return body ? new Response(body, { headers }) : new Response("Not found", { status: 404 });
+    const headers = {
+      "content-type": MEDIA_TYPES[body ? extname(path) : ".html"] ?? "application/octet-stream",
+    };
+    return new Response(body || await Deno.readFile(join(folder, "404.html")), {
+      headers,
+      status: body ? 200 : 404,
+    });
   });
 }
 

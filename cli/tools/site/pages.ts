@@ -17,6 +17,8 @@ const SEARCHED = [
   "LEARN.md",
   ".github/ARCHITECTURE.md",
   ".github/SECURITY.md",
+  "net/PROTOCOL.md",
+  "storage/FORMAT.md",
   "tests/bench/paper/README.md",
 ];
 

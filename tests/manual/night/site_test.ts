@@ -62,7 +62,7 @@ class Visitor {
   async open(path: string, width = LAPTOP): Promise<void> {
     await this.page.setViewportSize({ width, height: 900 });
     await this.page.goto(this.home + path);
-    if (path.startsWith("api/")) return;
+    if (/^(api\/|playground)/.test(path)) return;
     await this.page.waitForFunction("document.querySelector('#app').__vue_app__ !== undefined");
   }
 
@@ -100,6 +100,29 @@ async function testManual(test: Deno.TestContext, visitor: Visitor): Promise<voi
       await page.locator("main", { hasText: word }).waitFor();
     });
   }
+  await test.step("the search finds the protocol, the format, and the singular of a plural", async () => {
+    const targets = [["native protocol", "PROTOCOL"], ["byte by byte", "FORMAT"], [
+      "TTLs",
+      "develop/",
+    ]] as const;
+    for (const [words, target] of targets) {
+      await visitor.open("");
+      await visitor.search(words);
+      await page.locator(`.VPLocalSearchBox .result[href*="${target}"]`).first().waitFor();
+    }
+  });
+  await test.step("every block of code has a box, also if it is indented", async () => {
+    for (const path of ["source/net/PROTOCOL.html", "source/storage/FORMAT.html"]) {
+      await visitor.open(path);
+      assert(await page.locator("main pre").count() > 0, path);
+      assertEquals(await page.locator("main :not([class*=language-]) > pre").count(), 0, path);
+    }
+  });
+  await test.step("an unknown address gets the site's own page for that", async () => {
+    const response = await page.goto(`${home}no/such/page.html`);
+    assertEquals([response!.status(), visitor.errors.splice(0)], [404, [page.url()]]);
+    await page.getByText("PAGE NOT FOUND").waitFor();
+  });
   await test.step("the tables of the internals fit on a laptop and on a phone", async () => {
     for (const name of ["actors", "calls", "invariants", "waits"]) {
       await visitor.open(`internals/${name}.html`);
@@ -170,6 +193,18 @@ async function testLinksBetweenParts(test: Deno.TestContext, visitor: Visitor): 
     await page.locator("main").getByRole("link", { name: "The API reference" }).click();
     await expectOtherPart("documentation");
   });
+  await test.step("the API reference and the playground follow the theme that was chosen in the manual", async () => {
+    const isDark = `getComputedStyle(document.querySelector("h1, h2")).color.match(/\\d+/)[0] > 128`;
+    for (const wantsDark of [true, false]) {
+      await visitor.open("");
+      await page.locator(".VPNavBarAppearance button").click();
+      for (const path of ["api/index.html", "playground.html"]) {
+        await visitor.open(path);
+        await page.locator("h1, h2").first().waitFor({ timeout: 120_000 });
+        assertEquals(await page.evaluate(isDark), wantsDark, path);
+      }
+    }
+  });
   for (const name of ["UpdateOptions", "addressOf"]) {
     await test.step(`the manual's search finds ${name} in the API`, async () => {
       await visitor.open("");
@@ -183,7 +218,7 @@ async function testLinksBetweenParts(test: Deno.TestContext, visitor: Visitor): 
 
 async function testApiReference(test: Deno.TestContext, visitor: Visitor): Promise<void> {
   const { page, home } = visitor;
-  await test.step("the API reference is not wider than a phone or a laptop", async () => {
+  await test.step("the API reference is not wider than a laptop", async () => {
     for (
       const path of [
         "index",
@@ -194,10 +229,8 @@ async function testApiReference(test: Deno.TestContext, visitor: Visitor): Promi
         "node/~/NodeOptions",
       ]
     ) {
-      for (const width of [PHONE, LAPTOP]) {
-        await visitor.open(`api/${path}.html`, width);
-        assertEquals(await visitor.overflow(), 0, `${path} at ${width} pixels`);
-      }
+      await visitor.open(`api/${path}.html`);
+      assertEquals(await visitor.overflow(), 0, path);
     }
   });
   await test.step("on a phone, the breadcrumb of the API reference ends above the title", async () => {
@@ -253,6 +286,21 @@ async function testKeyboard(test: Deno.TestContext, visitor: Visitor): Promise<v
       await visitor.expectFocusOn(hash);
     }
   });
+  await test.step("Enter on a search result does not also press the button that gets the focus back", async () => {
+    for (const button of ["#local-search button", ".VPNavBarAppearance button"]) {
+      await visitor.open("");
+      await page.locator(button).focus();
+      await page.evaluate(
+        `globalThis.clicks = 0; document.activeElement.addEventListener("click", () => clicks++)`,
+      );
+      await page.keyboard.press("Control+k");
+      await page.locator("#localsearch-input").fill("RedisShake");
+      const target = await page.locator(".VPLocalSearchBox .result.selected").getAttribute("href");
+      await page.keyboard.press("Enter");
+      await page.waitForURL(new URL(target!, visitor.home).href);
+      assertEquals(await page.evaluate("clicks"), 0, button);
+    }
+  });
   await test.step("a copy button keeps the focus", async () => {
     await visitor.open("start/quick-start.html");
     await page.locator("button.copy").first().press("Enter");
@@ -282,5 +330,14 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
   await testLinksBetweenParts(test, visitor);
   await testApiReference(test, visitor);
   await testKeyboard(test, visitor);
+  await test.step("no page scrolls sideways on a phone", async () => {
+    const tooWide = [];
+    for (const path of globSync("**/*.html", { cwd: scratch.path })) {
+      await visitor.open(path, PHONE);
+      if (path === "playground.html") await visitor.page.locator(".ring").waitFor({ timeout: 120_000 });
+      if (await visitor.overflow() > 0) tooWide.push(path);
+    }
+    assertEquals(tooWide, []);
+  });
   assertEquals(visitor.errors, []);
 });

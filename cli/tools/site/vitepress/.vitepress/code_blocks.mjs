@@ -1,10 +1,15 @@
-// The two kinds of code blocks that need more than highlighting: diagrams and console sessions.
+// The code blocks that need more than highlighting: indented blocks, diagrams and console sessions.
 
 import { renderMermaidSVG } from "beautiful-mermaid";
 
 const PROMPT = "$ ";
 /** The copy button of VitePress skips the elements of this class. */
 const NOT_COPIED = { class: "vp-copy-ignore" };
+
+/** A rule for markdown-it that turns indented blocks into fenced ones, because the theme gives only those a box. */
+export function fenceIndentedCode({ tokens }) {
+  for (const token of tokens) if (token.type === "code_block") token.type = "fence";
+}
 
 /** A plugin for markdown-it that draws each `mermaid` block as an SVG picture, so that no script has to. */
 export function drawDiagrams(markdown) {

@@ -1,6 +1,6 @@
 // cli/tools/site/build.ts adds the pages, site.json, markdown.ts and colours.css to a copy of this folder.
 
-import { copyOnlyCommands, drawDiagrams } from "./code_blocks.mjs";
+import { copyOnlyCommands, drawDiagrams, fenceIndentedCode } from "./code_blocks.mjs";
 import { toAnchor } from "./markdown.ts";
 
 const { base, repository, sidebar } = JSON.parse(Deno.readTextFileSync("site.json"));
@@ -41,6 +41,7 @@ export default {
         return `<code v-pre>${text.replaceAll(/\b\/\b/g, "/<wbr>")}</code>`;
       };
       markdown.core.ruler.push("label_cells", labelCells);
+      markdown.core.ruler.push("fence_indented_code", fenceIndentedCode);
     },
   },
   transformPageData({ frontmatter }) {
@@ -73,10 +74,15 @@ export default {
         disableQueryPersistence: true,
         miniSearch: {
           searchOptions: {
-            // People type whole questions, whose small words would match every page.
-            processTerm: (term) =>
-              !/^(an?|and|are|can|do|does|for|how|i|if|in|is|it|may|my|of|on|the|to|what)$/i.test(term) &&
-              term.toLowerCase(),
+            processTerm: (term) => {
+              const word = term.toLowerCase();
+              // People type whole questions, whose small words would match every page.
+              if (/^(an?|and|are|can|do|does|for|how|i|if|in|is|it|may|my|of|on|the|to|what)$/.test(word)) {
+                return null;
+              }
+              // A plural, such as TTLs, also finds its singular.
+              return /^\w{3,}s$/.test(word) ? [word, word.slice(0, -1)] : word;
+            },
             // A short word must match exactly, or SSD would find SSH.
             fuzzy: (term) => term.length > 5 && 0.2,
             boostDocument: (id) => id.includes("/source/") ? 0.3 : 1,

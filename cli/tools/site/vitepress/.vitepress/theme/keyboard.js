@@ -32,6 +32,13 @@ function restoreFocusAfterSearch() {
   }).observe(document.body, { childList: true });
 }
 
+/** Enter on a result closes the search at once. The same key press must not reach the button that gets the focus back. */
+function consumeEnterInSearch(event) {
+  const opensResult = event.key === "Enter" && !event.isComposing &&
+    event.target.matches(`${SEARCH_BOX} :is(input, a)`);
+  if (opensResult) event.preventDefault();
+}
+
 /** The theme calls `blur` on a copy button two seconds after the click. */
 function keepFocusOnCopyButton({ target }) {
   if (target.matches("button.copy")) target.blur = () => {};
@@ -39,6 +46,7 @@ function keepFocusOnCopyButton({ target }) {
 
 export function improveKeyboard(router) {
   addEventListener("keydown", closeMenuAtEscape, { capture: true });
+  addEventListener("keydown", consumeEnterInSearch, { capture: true });
   addEventListener("click", keepFocusOnCopyButton);
   addEventListener("hashchange", focusHeading);
   router.onAfterRouteChange = focusHeading;
