@@ -50,6 +50,12 @@ for (const experiment of EXPERIMENTS) {
     assertEquals(rightChoice(played, guess), guess.byDefault);
     assert(columns.length > 1 && !columns[0]!.result.isKept, "the naive solution does not fail");
     assert(columns.at(-1)!.result.isKept, columns.at(-1)!.result.text);
+    const held = columns.flatMap(({ steps }) => steps).flatMap(({ nodes }) => nodes).flatMap(({ holds }) =>
+      holds
+    );
+    // Only in the experiment handoff does a fallback create a version.
+    const unnamed = name === "handoff" ? /retry:\d/ : /(fallback|retry):\d/;
+    assertEquals(held.filter((text) => unnamed.test(text)), [], "each version names its node");
     const captions = columns.map(({ steps }) => steps.map(({ caption }) => caption));
     for (const caption of captions) assertEquals(caption, captions[0], "all columns have the same steps");
   });
@@ -162,4 +168,19 @@ Deno.test("the guide to the experiments in LEARN.md is up to date", () => {
 Deno.test("the experiment quorum says why Eve reads a write that has failed", async () => {
   const { columns } = await play("quorum", "--r", "1", "--w", "3");
   assertMatch(columns[1]!.result.text, /a failed write is not undone/);
+});
+
+Deno.test("in the experiment durability, the naive store loses writes with the settings of the exercise", async () => {
+  const settings = /--delay (\d+) with --keys (\d+)/.exec(find("durability").exercise)!;
+  assertEquals(await kept("durability", "--delay", settings[1]!, "--keys", settings[2]!), [
+    false,
+    true,
+    true,
+  ]);
+});
+
+Deno.test("the experiment gossip measures the four messages per second that its rule gives", async () => {
+  for (const { result } of (await play("gossip", "--nodes", "20")).columns) {
+    assertEquals(Math.round(Number(/sends (\S+) messages per second/.exec(result.text)![1])), 4, result.text);
+  }
 });

@@ -12,6 +12,9 @@ const SYNC_FIRST: NodeInternals = opening(
   (name, options) => openEngine(name, { ...options, sync: "always" }),
 );
 
+/** A write to three simulated nodes takes less than this on average, unless it waits for a sync. */
+const MAX_WRITE_MS = 2;
+
 export const durability = experiment({
   name: "durability",
   section: "Dynamo, section 6.1",
@@ -24,7 +27,7 @@ export const durability = experiment({
     ask: ({ delay, keys }) =>
       `The nodes of a store acknowledge a write at once, and sync their disks ${delay} ms later. Ann ` +
       `writes ${keys} keys, one after the other, and all three nodes acknowledge each of them. Then the ` +
-      "power fails on all machines. How many of the keys are there afterwards?",
+      "power fails on all machines, before their next sync. How many of the keys are there afterwards?",
     choices: ["all", "some", "none"],
     column: 0,
     byDefault: 1,
@@ -38,8 +41,9 @@ export const durability = experiment({
     ["storage/journal/writer.ts", "how several writes share one sync"],
     ["actors/replica_store/commit_groups.ts", "when a write is acknowledged"],
   ],
-  exercise: "Try --delay 10 with --keys 500. Then imagine that the machine of node1 is " +
-    "lost, too. Which of the three solutions still has all writes?",
+  exercise:
+    "Try --delay 10 with --keys 500. Which of the two settings decides how many writes are lost? Then " +
+    "imagine that the machine of node1 is lost, too. Which of the three solutions still has all writes?",
   play: ({ delay, keys }, seed) => {
     const later = { storage: { sync: { intervalMs: delay } } };
     return compare(
@@ -56,7 +60,11 @@ export const durability = experiment({
         await lab.step(
           `Ann writes ${keys} keys. All three nodes acknowledge them. Then the power fails on all machines.`,
           async () => {
-            for (const name of names) await ann.put(name, "value", { w: 3 });
+            for (const name of names) {
+              // A sync could save the last writes by luck. After this pause, they all come before the next sync.
+              if (name === names.at(-Math.ceil(delay / MAX_WRITE_MS))) await lab.cluster.sleep(delay + 100);
+              await ann.put(name, "value", { w: 3 });
+            }
             for (const index of [0, 1, 2]) lab.cutPower(index);
           },
         );

@@ -30,7 +30,7 @@ function columnOf(title: string, nodes: number, seed: number, substitute?: () =>
   cluster.run(START_MS);
   cluster.stop(VICTIM);
   const diedMs = cluster.now;
-  const before = cluster.messages;
+  const { messages, answers } = cluster;
   const steps = AT_S.map((seconds): Step => {
     cluster.run(diedMs + seconds * 1_000 - cluster.now);
     const known = cluster.doubters(VICTIM);
@@ -52,7 +52,9 @@ function columnOf(title: string, nodes: number, seed: number, substitute?: () =>
     };
   });
   const seconds = AT_S.at(-1)!;
-  const rate = (cluster.messages - before) / seconds / nodes;
+  const perSecond = (count: number) => (count / seconds / (nodes - 1)).toFixed(1);
+  const answered = cluster.answers - answers;
+  const sent = cluster.messages - messages - answered;
   const known = cluster.doubters(VICTIM).size;
   const noticed = new Map<number, number>();
   for (const { by, of, atMs } of cluster.opinions) {
@@ -65,7 +67,7 @@ function columnOf(title: string, nodes: number, seed: number, substitute?: () =>
     (isKnown
       ? `After ${lastS.toFixed(1)} seconds, all nodes have noticed. `
       : `After ${seconds} seconds, ${nodes - 1 - known} nodes have not noticed. `) +
-    `Each node sends ${rate.toFixed(1)} messages per second.`;
+    `Each node sends ${perSecond(sent)} messages per second, and answers ${perSecond(answered)}.`;
   restoreMethods();
   return { title, steps, result: { isKept: isKnown, text, choice: spreadS < 2 ? 0 : spreadS <= 15 ? 1 : 2 } };
 }
@@ -84,10 +86,10 @@ export const gossip = experiment({
     column: 1,
     byDefault: 0,
   },
-  idea: "Each node sends a message to two random members, twice a second. A large cluster needs no more " +
-    "messages per node than a small one. But if a node believes only what it hears from a member " +
-    "itself, it takes long to notice a death. If nodes also pass on what they have heard, all of them " +
-    "know it soon.",
+  idea: "Each node sends a message to two random members, twice a second, and they answer. A large " +
+    "cluster needs no more messages per node than a small one. But if a node believes only what it " +
+    "hears from a member itself, it takes long to notice a death. If nodes also pass on what they " +
+    "have heard, all of them know it soon.",
   see: "With gossip, all nodes notice the death within a second of each other. Without it, most of them " +
     "have not noticed after ten seconds.",
   files: [

@@ -24,6 +24,7 @@ import type { Engine } from "../../../storage/engine/engine.ts";
 import { spokenIn } from "../../../net/test_cluster/instruments/tap.ts";
 import { nodeName, replicasOf } from "../../../net/test_cluster/instruments/indexes.ts";
 import type { Arrow, Column, NodePicture, Played, Result, Step } from "./experiment.ts";
+import { isRewriteMarker } from "./markers.ts";
 import { restoreMethods } from "../../../net/test_cluster/instruments/methods.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { watchVersions } from "../../../net/test_cluster/instruments/engines.ts";
@@ -279,9 +280,10 @@ export class Lab {
         const text = `${this.namesKeys ? `${key}=` : ""}${tombstone ? "deleted" : decodeUtf8(value)}`;
         // All siblings share one version vector, so it shows what a value's writer had seen only if there is a single
         // sibling. Otherwise, show just the sibling's dot.
+        const dots = siblings.length === 1 ? vector.filter((entry) => !isRewriteMarker(entry)) : [dot];
         const version = this.#solution.hasTimes
           ? new Date(wallMs).toISOString().slice(11, 23)
-          : `[${(siblings.length === 1 ? vector : [dot]).map((entry) => this.#version(entry)).join(" ")}]`;
+          : `[${dots.map((entry) => this.#version(entry)).join(" ")}]`;
         found.push(`${text} ${version}`);
       }
     }
@@ -327,7 +329,7 @@ export class Lab {
 
   /** A version, for example `n1:2`: the second version that node1 has created. */
   #version({ writerId, counter }: Dot): string {
-    return `${this.#names.get(writerId)?.replace("node", "n") ?? "fallback"}:${counter}`;
+    return `${this.#names.get(writerId)?.replace("node", "n") ?? "retry"}:${counter}`;
   }
 
   #withMessages(): Step[] {

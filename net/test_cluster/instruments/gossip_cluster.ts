@@ -75,6 +75,8 @@ export class GossipCluster {
   bytes = 0;
   /** How many gossip messages the nodes have sent so far, excluding ring transfers. */
   messages = 0;
+  /** How many of those messages were answers. */
+  answers = 0;
 
   readonly #options: GossipClusterOptions;
   readonly #nodes: Node[];
@@ -181,6 +183,7 @@ export class GossipCluster {
   #send(from: Node, to: Node, gossip: Gossip): void {
     const sizeBytes = gossipBytes(gossip.rumours.length);
     this.messages++;
+    if (gossip.isAnswer) this.answers++;
     this.bytes += sizeBytes;
     if (this.random.chance(this.#options.loss)) return;
     const received = this.#options.codec ? decodeGossip(encodeGossip(gossip)) : gossip;
