@@ -58,7 +58,7 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
     await visitor.actOnNode("Isolate", "n2");
     await visitor.act("Add", ".Ann");
     await visitor.act("Add", ".Bob");
-    assertEquals((await visitor.texts(".reached")).length, 2, "a failed write reaches no goal");
+    assertEquals((await visitor.texts(".reached")).length, 0, "a failed write reaches no goal");
     await visitor.actOnNode("Isolate", "n1");
     yield await visitor.act("Add", ".Bob");
     yield await visitor.act("Heal the network");
@@ -120,7 +120,7 @@ if (!IS_DAY) {
           })),
       }],
     });
-    assertEquals(await solve(page, "repair"), 2, "one missed write is repaired, by anti-entropy");
+    assertEquals(await solve(page, "repair"), 1, "only anti-entropy has repaired a node");
   });
 }
 
@@ -232,6 +232,19 @@ browserTest(
     }
   },
 );
+
+browserTest("choices that are made while the cluster is busy do not undo each other", async () => {
+  await using visitor = await Visitor.open(PAGE);
+  // The worker cannot answer between the clicks of one script.
+  await visitor.page.evaluate(`{
+    for (const [letter, index] of [["R", 0], ["W", 0], ["W", 1], ["W", 2], ["R", 1], ["R", 2]]) {
+      document.querySelectorAll("[aria-label=" + letter + "] button")[index].click();
+    }
+  }`);
+  await visitor.finish();
+  assertEquals(await visitor.texts(".quorums [aria-pressed=true]"), ["3", "3"]);
+  assertMatch(String(await visitor.texts("h1")), /R\s=\s3 .* W\s=\s3/);
+});
 
 browserTest("an experiment plays in the page", async () => {
   await using visitor = await Visitor.open(PAGE);

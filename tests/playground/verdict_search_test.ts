@@ -4,7 +4,7 @@
  */
 
 import { CHALLENGES } from "../../cli/learn/playground/core/challenges.ts";
-import type { CartHistory } from "../../cli/learn/playground/core/goals.ts";
+import type { GoalCondition } from "../../cli/learn/playground/core/goals.ts";
 import { encodeLink, FIRST_RUN } from "../../cli/learn/playground/core/link.ts";
 import { ownersIn, valuesOfCopy } from "../../cli/learn/playground/core/views.ts";
 import { replacementScope, replaceMethod } from "../../net/test_cluster/instruments/methods.ts";
@@ -55,7 +55,7 @@ for (const { name } of CHALLENGES) {
   });
 }
 
-function replaceLastGoal(challenge: string, isMet: (history: CartHistory) => boolean): void {
+function replaceLastGoal(challenge: string, isMet: GoalCondition): void {
   replaceMethod(CHALLENGES.find(({ name }) => name === challenge)!.goals.at(-1)!, "isMet", () => isMet);
 }
 
@@ -72,10 +72,8 @@ const PLANTED: readonly (readonly [challenge: string, bug: string, plant: (chall
     (challenge) =>
       replaceLastGoal(
         challenge,
-        (history) =>
-          history.some(({ action, ending, controls: { n, r, w } }) =>
-            action.kind === "get" && ending?.ok && r + w > n
-          ),
+        ({ action, ending, controls: { n, r, w } }) =>
+          action.kind === "get" && ending?.ok === true && r + w > n,
       ),
   ],
   [
@@ -84,13 +82,15 @@ const PLANTED: readonly (readonly [challenge: string, bug: string, plant: (chall
     (challenge) =>
       replaceLastGoal(
         challenge,
-        (history) => ownersIn(history.at(-1)!.after).every(({ copy }) => valuesOfCopy(copy).length === 1),
+        ({ before, after }) =>
+          ownersIn(before).some(({ copy }) => valuesOfCopy(copy).length > 1) &&
+          ownersIn(after).every(({ copy }) => valuesOfCopy(copy).length === 1),
       ),
   ],
   [
     "sloppy",
     "one repaired owner is enough",
-    (challenge) => replaceLastGoal(challenge, (history) => history.at(-1)!.repairs.length > 0),
+    (challenge) => replaceLastGoal(challenge, ({ repairs }) => repairs.length > 0),
   ],
   [
     "repair",
@@ -98,18 +98,19 @@ const PLANTED: readonly (readonly [challenge: string, bug: string, plant: (chall
     (challenge) =>
       replaceLastGoal(
         challenge,
-        (history) => history.some(({ controls, repairs }) => controls.hasAntiEntropy && repairs.length > 0),
+        ({ controls, repairs }) => controls.hasAntiEntropy && repairs.length > 0,
       ),
   ],
-  ["split", "the network need not heal", (challenge) =>
-    replaceLastGoal(challenge, (history) => {
-      const { ending } = history.at(-1)!;
-      return ending?.ok === true && ending.values.length > 1;
-    })],
+  [
+    "split",
+    "the network need not heal",
+    (challenge) =>
+      replaceLastGoal(challenge, ({ ending }) => ending?.ok === true && ending.values.length > 1),
+  ],
   [
     "join",
     "a failed read counts",
-    (challenge) => replaceLastGoal(challenge, (history) => history.at(-1)!.action.kind === "get"),
+    (challenge) => replaceLastGoal(challenge, ({ action }) => action.kind === "get"),
   ],
 ];
 

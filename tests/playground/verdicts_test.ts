@@ -45,7 +45,7 @@ Deno.test("a write that is called lost does not return when the network heals", 
   const play = await start("loss");
   const { said, goals } = await play(BREAD_ON_N5, onNodes("wipe", "n5"));
   assertMatch(said, /“milk, bread”.*an acknowledged write is lost/);
-  assertEquals(goals, "✓✓");
+  assertEquals(goals, "✓");
   assertMatch(
     (await play(HEAL, onNodes("restart", "n5"), WAIT, quorum(3, 1), get("Bob"))).said,
     /^Bob read “milk” /,
@@ -56,7 +56,7 @@ Deno.test("a loss counts although a concurrent write followed it", async () => {
   const play = await start("loss");
   const { said, goals } = await play(BREAD_ON_N5, APPLE, onNodes("wipe", "n5"));
   assertMatch(said, /“milk, bread”.*an acknowledged write is lost/);
-  assertEquals(goals, "✓✓");
+  assertEquals(goals, "✓");
 });
 
 Deno.test("a write that its shopper has replaced elsewhere is not lost with its last copy", async () => {
@@ -68,14 +68,14 @@ Deno.test("a write that its shopper has replaced elsewhere is not lost with its 
     onNodes("wipe", "n5"),
   );
   assertLacks(said, /lost/);
-  assertEquals(goals, "✓-");
+  assertEquals(goals, "-");
 });
 
 Deno.test("no write is called lost while a paused node may have received it", async () => {
-  const endings = [["resume", /is on a disk again/, "✓-"], [
+  const endings = [["resume", /is on a disk again/, "-"], [
     "kill",
     /an acknowledged write is lost/,
-    "✓✓",
+    "✓",
   ]] as const;
   for (const [end, sentence, goals] of endings) {
     const play = await start("loss");
@@ -86,7 +86,7 @@ Deno.test("no write is called lost while a paused node may have received it", as
       onNodes("wipe", "n1", "n2", "n3", "n5"),
     );
     assertMatch(wiped.said, /resume or kill n4 to find out/);
-    assertEquals(wiped.goals, "✓-");
+    assertEquals(wiped.goals, "-");
     const ended = await play(onNodes(end, "n4"));
     assertMatch(ended.said, sentence);
     assertEquals(ended.goals, goals);
@@ -104,18 +104,43 @@ Deno.test("a delete whose tombstone is collected is not called lost", async () =
   }
 });
 
-Deno.test("raising W after a write does not make a read with R = 1 safe", async () => {
-  const play = await start("stale");
-  assertEquals((await play(missWrite("milk, bread"), quorum(1, 2), get("Bob"))).goals, "✓✓-");
-  assertEquals((await play(quorum(1, 3), get("Ann"))).goals, "✓✓-");
-  assertMatch((await play(get("Bob"))).said, /which is stale/);
-  assertEquals((await play(quorum(2, 1), get("Bob"))).goals, "✓✓✓", "lowering W does not make R = 2 unsafe");
+Deno.test("a delete reaches no goal of the challenge loss, and every loss that the page reports does", async () => {
+  const play = await start("loss");
+  assertEquals((await play({ kind: "delete", who: "Ann", key: "cart" })).goals, "-");
+  const { said, goals } = await (await start("loss"))(onNodes("wipe", "n1", "n4", "n5"));
+  assertMatch(said, /“milk” is left: an acknowledged write is lost/);
+  assertEquals(goals, "✓");
 });
 
-Deno.test("anti-entropy may repair a replica before a read does", async () => {
+Deno.test("a merge counts if it has all items, whatever their order and the spaces between them", async () => {
+  for (
+    const [merged, goals] of [["milk,bread,apple", "✓✓"], [" apple , bread,milk,", "✓✓"], [
+      "milk,bread",
+      "✓-",
+    ]]
+  ) {
+    const play = await start("siblings");
+    assertEquals((await play(BREAD, APPLE, get("Ann"), put("Ann", merged!))).goals, goals, merged);
+  }
+});
+
+Deno.test("R + W > N counts with the W of the write, also for W = 3 and R = 1", async () => {
+  const play = await start("stale");
+  assertEquals((await play(missWrite("milk, bread"), quorum(1, 2), get("Bob"))).goals, "✓-");
+  assertEquals(
+    (await play(quorum(1, 3), get("Ann"))).goals,
+    "✓-",
+    "raising W does not help an earlier write",
+  );
+  assertMatch((await play(get("Bob"))).said, /which is stale/);
+  assertEquals((await play(put("Ann", "milk, tea"), get("Bob"))).goals, "✓✓");
+});
+
+Deno.test("each kind of repair counts once, in any order, however many writes were missed", async () => {
   const play = await start("repair");
-  assertEquals((await play(missWrite("bread"), switchAntiEntropy(true), WAIT)).goals, "✓--✓");
-  assertEquals((await play(switchAntiEntropy(false), missWrite("tea"), get("Bob"))).goals, "✓✓✓✓");
+  assertEquals((await play(missWrite("bread"), missWrite("cheese"))).goals, "--");
+  assertEquals((await play(switchAntiEntropy(true), WAIT)).goals, "-✓");
+  assertEquals((await play(switchAntiEntropy(false), missWrite("tea"), get("Bob"))).goals, "✓✓");
 });
 
 Deno.test("switching anti-entropy off also stops a round that is waiting for an isolated node", async () => {
@@ -123,7 +148,7 @@ Deno.test("switching anti-entropy off also stops a round that is waiting for an 
   await play(switchAntiEntropy(true), onNodes("cut", "n2"), BREAD, WAIT, switchAntiEntropy(false));
   const { said, goals } = await play(onNodes("cut", "n1"));
   assertLacks(said, /brought/);
-  assertEquals(goals, "✓---");
+  assertEquals(goals, "--");
 });
 
 Deno.test("a backfill or a delayed write is not taken for anti-entropy", async () => {
@@ -134,7 +159,7 @@ Deno.test("a backfill or a delayed write is not taken for anti-entropy", async (
   );
   const { said, goals } = await play(switchAntiEntropy(true), onNodes("cut", "n2"), BREAD, HEAL);
   assertMatch(said, /A delayed message brought n2 up to date/);
-  assertEquals(goals, "----");
+  assertEquals(goals, "--");
 });
 
 Deno.test("the network does not count as healed while any node is isolated", async () => {
@@ -142,30 +167,58 @@ Deno.test("the network does not count as healed while any node is isolated", asy
   await play(onNodes("cut", "n1", "n2"), BREAD, APPLE, HEAL, WAIT, onNodes("cut", "n1", "n3"));
   const { said, goals } = await play(get("Ann"));
   assertMatch(said, /these are siblings/);
-  assertEquals(goals, "✓✓✓-");
-  assertEquals((await play(HEAL, get("Ann"))).goals, "✓✓✓✓");
+  assertEquals(goals, "✓-");
+  assertEquals((await play(HEAL, get("Ann"))).goals, "✓✓");
 });
 
-Deno.test("Bob may shop before Ann, and move to his side after she has shopped", async () => {
+Deno.test("Bob may shop before Ann, move to his side after she has shopped, or shop on both sides", async () => {
   const bobFirst = [...onNodes("cut", "n1", "n2"), APPLE, BREAD];
   const lateMove = [...onNodes("cut", "n1", "n3"), BREAD, move("Bob", "n1"), APPLE];
-  for (const shopping of [bobFirst, lateMove]) {
+  const bothSides = [
+    ...onNodes("cut", "n1", "n2"),
+    BREAD,
+    move("Bob", "n5"),
+    APPLE,
+    move("Bob", "n2"),
+    put("Bob", "milk, apple, tea"),
+  ];
+  for (const shopping of [bobFirst, lateMove, bothSides]) {
     const play = await start("split");
-    assertEquals((await play(shopping, HEAL, WAIT, get("Ann"))).goals, "✓✓✓✓");
+    assertEquals((await play(shopping, HEAL, WAIT, get("Ann"))).goals, "✓✓");
   }
 });
 
 Deno.test("two writes on one side of a network partition do not count for both sides", async () => {
   const play = await start("split");
   const swap = [move("Ann", "n2"), move("Bob", "n5")];
-  assertEquals((await play(onNodes("cut", "n1", "n2"), BREAD, swap, APPLE)).goals, "✓✓--");
-  assertEquals((await play(HEAL, get("Ann"))).goals, "----");
+  assertEquals((await play(onNodes("cut", "n1", "n2"), BREAD, swap, APPLE)).goals, "--");
+  assertEquals((await play(HEAL, get("Ann"))).goals, "--");
 });
 
-Deno.test("a goal is open again when the write that met it is lost", async () => {
+Deno.test("shoppers who share a node do not make the sides of a network partition differ", async () => {
+  const play = await start("split");
+  const shopping = [move("Bob", "n5"), onNodes("cut", "n1"), BREAD, onNodes("cut", "n5"), APPLE];
+  const { said, goals } = await play(...shopping, HEAL, WAIT, get("Ann"));
+  assertMatch(said, /these are siblings/);
+  assertEquals(goals, "--");
+});
+
+Deno.test("a goal that was reached stays reached, but a write that is lost reaches no owner", async () => {
   const play = await start("sloppy");
-  assertEquals((await play(onNodes("kill", "n1", "n4", "n5"), APPLE)).goals, "✓✓-");
-  assertEquals((await play(onNodes("wipe", "n2", "n3"))).goals, "✓--");
+  assertEquals((await play(onNodes("kill", "n1", "n4", "n5"), APPLE)).goals, "✓-");
+  assertEquals((await play(onNodes("wipe", "n2", "n3"), onNodes("restart", ...ALL), WAIT)).goals, "✓-");
+});
+
+Deno.test("a dead owner is not said to have stored a value that it had from an earlier write", async () => {
+  const play = await start(null);
+  assertMatch((await play(BREAD, onNodes("kill", "n4"), BREAD)).said, /: n1 and n5 stored it/);
+});
+
+Deno.test("a version vector shows no rewrite markers", async () => {
+  const play = await start(null);
+  const { snapshot } = await play({ kind: "delete", who: "Ann", key: "cart" });
+  const entries = snapshot.nodes.flatMap(({ copy }) => copy?.vector ?? []);
+  assertMatch(entries.join(" "), /^(n\d:\d ?)+$/);
 });
 
 Deno.test("the sentences describe the key on display, and not the cart", async () => {
@@ -188,7 +241,7 @@ Deno.test("the loss of the cart is named, and counts, while another key is on di
   const play = await start("loss");
   const { said, goals } = await play(BREAD_ON_N5, ownKey("Bob", "1"), onNodes("wipe", "n5"));
   assertMatch(said, /“cart”, which is not on display, has lost an acknowledged write/);
-  assertEquals(goals, "✓✓");
+  assertEquals(goals, "✓");
 });
 
 Deno.test("a node that restarts alone says why it serves nothing, and its advice helps", async () => {

@@ -71,11 +71,9 @@ export const ORACLES: Readonly<Record<string, (steps: Steps) => boolean>> = {
   stale(steps) {
     const reads = listReads(steps);
     const wasStale = reads.some(({ due, values }) => due.some((item) => !has(values, item)));
-    const wasSafe = reads.some(({ due, before, r }) => {
-      const counts = due.map((item) => ownersAmong(before).filter(({ carts }) => !has(carts, item)).length);
-      const mostLacking = Math.max(...counts);
-      return mostLacking > 0 && mostLacking < r;
-    });
+    const wasSafe = reads.some(({ index, r }) =>
+      r + (listAcknowledged(steps.slice(0, index)).at(-1)?.w ?? 0) > 3
+    );
     return wasStale && wasSafe;
   },
 
@@ -95,22 +93,22 @@ export const ORACLES: Readonly<Record<string, (steps: Steps) => boolean>> = {
   },
 
   split(steps) {
-    const read = listReads(steps).at(-1);
     const isWhole = (machines: readonly MachineFacts[]) =>
       machines.every(({ cutFrom }) => cutFrom.length === 0);
-    if (read?.index !== steps.length - 1 || read.values.length < 2 || !isWhole(read.before)) return false;
-    const puts = listAcknowledged(steps).filter(({ before }) => !isWhole(before));
-    // A shopper's node may be isolated after the first put, so the sides are told by a node that stays where it is.
-    const sideOf = ({ before, via }: (typeof puts)[number], node: string) =>
-      before.find(({ name }) => name === via)!.cutFrom.includes(node);
-    return puts.some((first) =>
-      puts.some((second) =>
-        first.index < second.index && first.who !== second.who &&
-        steps.slice(first.index, second.index).every(({ after }) => !isWhole(after)) &&
-        first.before.some(({ name }) => sideOf(first, name) !== sideOf(second, name)) &&
-        has(read.values, first.item) && has(read.values, second.item)
-      )
-    );
+    const reads = listReads(steps).filter(({ before }) => isWhole(before));
+    return steps.some(({ after }, index) => {
+      const items = ["milk", ...listPuts(steps.slice(0, index + 1)).map(({ item }) => item)]
+        .filter((item) =>
+          listAcknowledged(steps.slice(0, index + 1)).some(({ value }) => has([value], item))
+        );
+      const far = after.filter(({ name }) => after[0]!.cutFrom.includes(name));
+      const near = after.filter((machine) => !far.includes(machine));
+      const isRead = (values: readonly string[], own: MachineFacts[], other: MachineFacts[]) =>
+        items.some((item) => isOnAnyDisk(own, item) && !isOnAnyDisk(other, item) && has(values, item));
+      return reads.some((read) =>
+        read.index > index && isRead(read.values, near, far) && isRead(read.values, far, near)
+      );
+    });
   },
 
   join(steps) {
@@ -125,5 +123,8 @@ export const ORACLES: Readonly<Record<string, (steps: Steps) => boolean>> = {
   },
 
   /** Valid only after all faults have ended, and every delayed message has had time to arrive. */
-  loss: (steps) => listAcknowledged(steps).some(({ item }) => !isOnAnyDisk(steps.at(-1)!.after, item)),
+  loss: (steps) =>
+    ["milk", ...listAcknowledged(steps).map(({ item }) => item)].some((item) =>
+      !isOnAnyDisk(steps.at(-1)!.after, item)
+    ),
 };

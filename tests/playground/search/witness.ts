@@ -31,6 +31,7 @@ export interface WitnessedStep {
   readonly before: readonly MachineFacts[];
   readonly after: readonly MachineFacts[];
   readonly r: number;
+  readonly w: number;
   readonly hasAntiEntropy: boolean;
   /** The messages that were sent. */
   readonly flights: readonly Flight[];
@@ -78,7 +79,7 @@ export class CartWitness {
 
   async act(action: VisitorAction): Promise<void> {
     const before = this.machines;
-    const { controls: { r, hasAntiEntropy, via }, carts: seen } = this.playground.view();
+    const { controls: { r, w, hasAntiEntropy, via }, carts: seen } = this.playground.view();
     const flights = (await this.playground.act(action)).flatMap((beat) => beat.flights);
     const { story, carts } = this.playground.view();
     const isOk = /^\w+ (wrote|read) /.test(story.at(-1)!.text);
@@ -86,6 +87,6 @@ export class CartWitness {
     const call = isCartCall
       ? { via: via[action.who], isOk, seen: seen[action.who], values: carts[action.who] }
       : null;
-    this.steps.push({ action, before, after: this.machines, r, hasAntiEntropy, flights, call });
+    this.steps.push({ action, before, after: this.machines, r, w, hasAntiEntropy, flights, call });
   }
 }

@@ -9,7 +9,9 @@ const WISHES = { Ann: ["bread", "cheese", "carrot", "grapes"], Bob: ["apple", "c
 
 /** The items that are in any of these carts. This union is how the application merges siblings. */
 export function itemsIn(carts: readonly string[]): string[] {
-  return [...new Set(carts.flatMap((cart) => cart.split(", ")))].filter((item) => item !== "");
+  return [...new Set(carts.flatMap((cart) => cart.split(",")).map((item) => item.trim()))].filter((item) =>
+    item !== ""
+  );
 }
 
 /** Returns the next value that a shopper writes after reading the carts in `seen`, and the label for that button. */

@@ -1,7 +1,6 @@
 /** The playground's challenges. Any sequence of actions that meets the conditions in `goals.ts` solves one. */
 
 import * as goals from "./goals.ts";
-import type { Controls } from "./views.ts";
 
 export interface PlaygroundChallenge {
   readonly name: string;
@@ -10,11 +9,11 @@ export interface PlaygroundChallenge {
   /** The cluster size. With three nodes there is no fallback, so no hint repairs a replica before the visitor does. */
   readonly nodes: 3 | 5;
   readonly hasAntiEntropy: boolean;
-  /** The goals in the order of their hints. The challenge is solved as soon as all are met at once. */
+  /** The outcomes to reach, in any order. The steps that prepare an outcome belong in its hint. */
   readonly goals: readonly {
     readonly text: string;
     readonly hint: string;
-    isMet(history: goals.CartHistory, via: Controls["via"]): boolean;
+    readonly isMet: goals.GoalCondition;
   }[];
   /** The page shows this when all goals are reached. */
   readonly lesson: string;
@@ -24,10 +23,8 @@ export interface PlaygroundChallenge {
   readonly file: string;
 }
 
-const MAKE_STALE = {
-  text: "Make a running node miss a write",
-  hint: "Click the node that Bob talks to, and kill it. Let Ann add something. Then restart the node.",
-};
+const MISS_A_WRITE =
+  "Click the node that Bob talks to, and kill it. Let Ann add something, and restart the node.";
 
 export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   name: "siblings",
@@ -38,11 +35,12 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   goals: [{
     text: "Make a node hold two carts at once",
     hint: "Let Ann add something. Then let Bob add something, without reading first.",
-    isMet: goals.hasMadeSiblings,
+    isMet: goals.holdsSiblings,
   }, {
-    text: "Merge them into one, and lose no item",
-    hint: "A write replaces only what its writer has seen. So read the cart, and then merge.",
-    isMet: goals.hasMerged,
+    text: "Replace them by one cart that has all their items",
+    hint: "A write replaces only what its writer has seen. So read the cart, and then merge. " +
+      "If you type a cart yourself, separate its items with commas.",
+    isMet: goals.mergesSiblings,
   }],
   lesson:
     "Version vectors show that neither write had seen the other. Dynamo keeps both, as siblings, because " +
@@ -56,17 +54,14 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   nodes: 5,
   hasAntiEntropy: true,
   goals: [{
-    text: "Kill all owners of the cart",
-    hint: "The owners are the filled circles. Click each of them, and choose Kill.",
-    isMet: goals.hasKilledOwners,
+    text: "Get a write acknowledged while all owners are dead",
+    hint: "The owners are the filled circles. Click each of them, and choose Kill. " +
+      "Then add something through a running node, which you choose beside the shopper’s name.",
+    isMet: goals.writesWithoutOwners,
   }, {
-    text: "Add something to the cart anyway",
-    hint: "A shopper must talk to a node that is still running. Choose one beside the shopper’s name.",
-    isMet: goals.hasWrittenWithoutOwners,
-  }, {
-    text: "Get that write to all owners",
+    text: "Get such a write to all owners",
     hint: "Restart the owners, and watch the hints. If an owner stays stale, let time pass.",
-    isMet: goals.hasHandedOff,
+    isMet: goals.handsOff,
   }],
   lesson:
     "A sloppy quorum counts the first healthy nodes of the preference list, even if they are not owners. " +
@@ -80,15 +75,15 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   intro: "Three nodes, and no repair in the background. How many of them must a read ask?",
   nodes: 3,
   hasAntiEntropy: false,
-  goals: [{ ...MAKE_STALE, isMet: goals.hasMadeStale }, {
-    text: "Read the old cart",
-    hint: "Set R to 1, and read at the stale node.",
-    isMet: goals.hasReadStale,
+  goals: [{
+    text: "Read a stale cart, which lacks an acknowledged write",
+    hint: `${MISS_A_WRITE} Set R to 1, and let Bob read.`,
+    isMet: goals.readsStale,
   }, {
-    text: "Read with an R that cannot miss the write",
-    hint:
-      "Make R greater than the number of stale owners, and read. Raising W now cannot help an earlier write.",
-    isMet: goals.hasReadSafely,
+    text: "Choose R and W with R + W > N, write, and read",
+    hint: "N is 3, so try R = 2 and W = 2, or R = 1 and W = 3. " +
+      "A write keeps the W with which it was made: raising W afterwards does not help.",
+    isMet: goals.readsWithOverlap,
   }],
   lesson:
     "A read cannot miss a write if it asks more owners than lack it. A write is on at least W owners, so " +
@@ -101,19 +96,15 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   intro: "A node that was down has missed writes, and no hints were stored. How does it catch up?",
   nodes: 3,
   hasAntiEntropy: false,
-  goals: [{ ...MAKE_STALE, isMet: (history) => goals.countMissedWrites(history) >= 1 }, {
-    text: "Repair it with a read",
-    hint: "Read at a stale node, with an R of 2 or more. " +
-      "If no node is stale, switch anti-entropy off, and make one miss a write.",
-    isMet: (history) => goals.hasRepaired(history, "Read repair"),
+  goals: [{
+    text: "Let a read repair a stale owner",
+    hint: `${MISS_A_WRITE} Let Bob read, with an R of 2 or more.`,
+    isMet: goals.repairsBy("Read repair"),
   }, {
-    ...MAKE_STALE,
-    text: "Make it miss another write",
-    isMet: (history) => goals.countMissedWrites(history) >= 2,
-  }, {
-    text: "Let anti-entropy repair it",
-    hint: "Open “Merkle trees”, and find the difference. Switch anti-entropy on there, and let time pass.",
-    isMet: (history) => goals.hasRepaired(history, "Anti-entropy"),
+    text: "Let anti-entropy repair a stale owner",
+    hint: "Make a node miss a write again. Open “Merkle trees”, and find the difference. " +
+      "Switch anti-entropy on there, and let time pass.",
+    isMet: goals.repairsBy("Anti-entropy"),
   }],
   lesson:
     "Read repair fixes the keys that clients read. Anti-entropy fixes the rest: owners compare Merkle " +
@@ -128,23 +119,14 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   nodes: 5,
   hasAntiEntropy: true,
   goals: [{
-    text: "Partition the network between Ann and Bob",
-    hint:
-      "Click the node that Bob talks to, and choose Isolate. Isolate n1 too, so that each side has an owner.",
-    isMet: goals.hasSeparatedShoppers,
+    text: "Split the network, and give each side an acknowledged item that the other lacks",
+    hint: "Click n2, which Bob talks to, and choose Isolate. Isolate n1 too, because each side needs " +
+      "W = 2 nodes. Then let Ann and Bob each add something.",
+    isMet: goals.diverges,
   }, {
-    text: "Let Ann add something on her side",
-    hint: "Her side needs W running nodes. They need not be owners.",
-    isMet: (history) => goals.hasWrittenApart(history, "Ann"),
-  }, {
-    text: "Let Bob add something on his side",
-    hint: "One node is too few for W = 2. If Bob’s node is alone, isolate another one, or set W to 1.",
-    isMet: (history) => goals.hasWrittenApart(history, "Bob"),
-  }, {
-    text: "Heal the network, and read both carts",
-    hint: "“Heal the network” is below the ring. " +
-      "If a read finds only one cart, let time pass, or let both add something again.",
-    isMet: goals.hasReadBothSides,
+    text: "Heal the network, and get the items of both sides in one read",
+    hint: "“Heal the network” is below the ring. If a read finds only one side’s items, let time pass.",
+    isMet: goals.readsBothSides,
   }],
   lesson:
     "In a network partition, Dynamo chooses availability over consistency: each side with W nodes accepts " +
@@ -162,13 +144,10 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
     hint: "Click “Add a node” below the ring. If the cart keeps its owners, add another, or remove an owner.",
     isMet: goals.hasNewOwner,
   }, {
-    text: "Kill the cart’s old owners",
-    hint: "The owners are the filled circles. Kill each of them, except for the new node.",
-    isMet: goals.hasKilledOldOwners,
-  }, {
-    text: "Read the cart from the new node",
-    hint: "One owner is too few for R = 2. Set R to 1, let a shopper talk to a running node, and read.",
-    isMet: goals.hasReadFromNewOwner,
+    text: "Read the cart from a new owner while the old owners are dead",
+    hint: "The owners are the filled circles. Kill each of them, except for the new node. " +
+      "One owner is too few for R = 2, so set R to 1, and read through a running node.",
+    isMet: goals.readsFromNewOwner,
   }],
   lesson:
     "This is consistent hashing: a key’s hash fixes its place on the ring, however many nodes there are. " +
@@ -183,14 +162,11 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   nodes: 5,
   hasAntiEntropy: true,
   goals: [{
-    text: "Add something to the cart",
-    hint: "Any write counts. To make the next step easier, first set W to 1 and isolate the shopper’s node.",
-    isMet: goals.hasWritten,
-  }, {
-    text: "Destroy every copy of that write",
+    text: "Destroy every copy of an acknowledged write to the cart",
     hint:
-      "Killing is not enough, because the write is on disk. Wipe each node that holds it, even as a hint.",
-    isMet: goals.hasLostWrite,
+      "Set W to 1, isolate n5, which Ann talks to, and let her add something. Killing n5 is not enough, " +
+      "because the write is on disk. Wipe each node that holds the write, even as a hint.",
+    isMet: goals.losesWrite,
   }],
   lesson: "An acknowledged write is on at least W disks, and usually on N. It is lost only if all of these " +
     "fail before a repair copies it. With W = 1, one disk can be enough.",

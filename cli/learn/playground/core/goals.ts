@@ -1,10 +1,9 @@
 /**
- * The conditions of the challenges' goals. Each is a pure function of the cart's history, and is evaluated again after
- * every action. So goals can be reached in any order, and a goal that only prepares another one, such as killing the
- * owners, is open again if the visitor undoes it too early.
+ * The conditions of the challenges' goals. A goal names an outcome that the visitor can see, and its condition tests
+ * exactly that outcome, however the visitor got there. A condition is evaluated after each action until it is met, so it
+ * only has to recognise the moment in which the outcome appears.
  */
 
-import type { ShopperName } from "./actions.ts";
 import { itemsIn } from "./cart.ts";
 import {
   type AcknowledgedWrite,
@@ -19,20 +18,11 @@ import {
   valuesOfCopy,
 } from "./views.ts";
 
-/** What each action did to the cart, oldest first. It is never empty. */
-export type CartHistory = readonly Episode[];
-
-function now(history: CartHistory): ClusterSnapshot {
-  return history.at(-1)!.after;
-}
+/** `history` has what each action did to the cart, oldest first. `now` is its last episode. */
+export type GoalCondition = (now: Episode, history: readonly Episode[]) => boolean;
 
 function writeIn({ ending }: Episode): AcknowledgedWrite | null {
   return ending?.ok ? ending.write : null;
-}
-
-/** Whether the episode is an acknowledged put that has not been lost since. */
-function isKeptPut(episode: Episode): boolean {
-  return episode.action.kind === "put" && writeIn(episode)?.fate === "kept";
 }
 
 /** The result of the episode's successful read, and the node that served it; null for any other episode. */
@@ -41,184 +31,79 @@ function readIn(episode: Episode) {
   return action.kind === "get" && ending?.ok ? { ...ending, entry: entryOf(action.who, episode) } : null;
 }
 
-// Siblings
-
-export function hasMadeSiblings(history: CartHistory): boolean {
-  return history.some(({ after }) => after.nodes.some(({ copy }) => valuesOfCopy(copy).length > 1));
+function isSubset(some: readonly string[], all: readonly string[]): boolean {
+  return some.every((item) => all.includes(item));
 }
 
-/** Whether a node has replaced several carts by a new one that has all their items. */
-export function hasMerged(history: CartHistory): boolean {
-  const isMergedOn = ({ name, copy }: NodeSnapshot, before: ClusterSnapshot) => {
-    const old = before.nodes.find((node) => node.name === name)?.copy ?? null;
-    const [carts, merged] = [valuesOfCopy(old), valuesOfCopy(copy)];
-    if (carts.length < 2 || merged.length !== 1) return false;
-    const isNew = copy!.siblings.every(({ dot }) => old!.siblings.every((sibling) => sibling.dot !== dot));
-    return isNew && itemsIn(carts).every((item) => itemsIn(merged).includes(item));
-  };
-  return history.some(({ before, after }) => after.nodes.some((node) => isMergedOn(node, before)));
-}
+export const holdsSiblings: GoalCondition = ({ after }) =>
+  after.nodes.some(({ copy }) => valuesOfCopy(copy).length > 1);
 
-// Sloppy quorums
-
-function areOwnersDead(snapshot: ClusterSnapshot): boolean {
-  return ownersIn(snapshot).every(({ state }) => state === "dead");
-}
-
-function findWritesWithoutOwners(history: CartHistory): AcknowledgedWrite[] {
-  return history.filter((episode) => isKeptPut(episode) && areOwnersDead(episode.before))
-    .map((episode) => writeIn(episode)!);
-}
-
-export function hasKilledOwners(history: CartHistory): boolean {
-  return areOwnersDead(now(history)) || hasWrittenWithoutOwners(history);
-}
-
-export function hasWrittenWithoutOwners(history: CartHistory): boolean {
-  return findWritesWithoutOwners(history).length > 0;
-}
-
-export function hasHandedOff(history: CartHistory): boolean {
-  return findWritesWithoutOwners(history).some(({ hasReachedAllOwners }) => hasReachedAllOwners);
-}
-
-// Stale reads
-
-function hasStaleOwner(snapshot: ClusterSnapshot): boolean {
-  return ownersIn(snapshot).some(({ state, isStale }) => state === "up" && isStale);
-}
-
-export function hasMadeStale(history: CartHistory): boolean {
-  return hasStaleOwner(now(history)) || (hasReadStale(history) && hasReadSafely(history));
-}
-
-export function hasReadStale(history: CartHistory): boolean {
-  return history.some((episode) => readIn(episode)?.isStale === true);
-}
-
-/**
- * Whether a read asked more owners than lacked any write, although a running owner lacked one. The present W says
- * nothing about that, because the visitor may have changed it since the write.
- */
-export function hasReadSafely(history: CartHistory): boolean {
-  return history.some((episode) => {
-    const { before, lacking, controls: { r } } = episode;
-    const read = readIn(episode);
-    if (read === null || read.isStale || read.sloppy) return false;
-    const isAtRisk = before.nodes.some(({ name, state }) => state === "up" && lacking.flat().includes(name));
-    return isAtRisk && lacking.every(({ length }) => r > length);
+export const mergesSiblings: GoalCondition = ({ before, after }) =>
+  after.nodes.some(({ name, copy }) => {
+    const carts = valuesOfCopy(before.nodes.find((node) => node.name === name)?.copy ?? null);
+    const merged = valuesOfCopy(copy);
+    return carts.length > 1 && merged.length === 1 && isSubset(itemsIn(carts), itemsIn(merged));
   });
+
+export function writesWithoutOwners(episode: Episode): boolean {
+  return writeIn(episode) !== null && ownersIn(episode.before).every(({ state }) => state === "dead");
 }
 
-// Repairs
+export const handsOff: GoalCondition = (_, history) =>
+  history.some((episode) => writesWithoutOwners(episode) && writeIn(episode)!.hasReachedAllOwners);
 
-export function hasRepaired(history: CartHistory, by: ReplicaRepair["by"]): boolean {
-  return history.some(({ repairs }) => repairs.some((repair) => repair.by === by));
+export const readsStale: GoalCondition = (now) => readIn(now)?.isStale === true;
+
+/** The W that counts is that of the last write, because the visitor may have changed the setting since. */
+export const readsWithOverlap: GoalCondition = (now, history) => {
+  const write = history.findLast((episode) => writeIn(episode) !== null);
+  return readIn(now) !== null && write !== undefined && now.controls.r + write.controls.w > now.controls.n;
+};
+
+export function repairsBy(mechanism: ReplicaRepair["by"]): GoalCondition {
+  return ({ repairs }) => repairs.some(({ by }) => by === mechanism);
 }
 
-/** Counts one missed write for each of the two kinds of repair that has happened, and one if an owner is stale now. */
-export function countMissedWrites(history: CartHistory): number {
-  const signs = [
-    hasRepaired(history, "Read repair"),
-    hasRepaired(history, "Anti-entropy"),
-    hasStaleOwner(now(history)),
-  ];
-  return signs.filter(Boolean).length;
+/** The acknowledged items that only one side of a network partition holds. Empty unless both sides have such items. */
+function findDivergedItems(snapshot: ClusterSnapshot, history: readonly Episode[]): string[] {
+  const acknowledged = itemsIn(history.flatMap((episode) => writeIn(episode)?.value ?? []));
+  const [near, far] = sidesIn(snapshot)
+    .map((nodes) => itemsIn(nodes.flatMap(({ copy, hints }) => [copy, ...hints].flatMap(valuesOfCopy))));
+  const onlyNear = acknowledged.filter((item) => near!.includes(item) && !far!.includes(item));
+  const onlyFar = acknowledged.filter((item) => far!.includes(item) && !near!.includes(item));
+  return onlyNear.length > 0 && onlyFar.length > 0 ? [...onlyNear, ...onlyFar] : [];
 }
 
-// Network partitions
+export const diverges: GoalCondition = ({ after }, history) => findDivergedItems(after, history).length > 0;
 
-/** An acknowledged put during a network partition. */
-interface SplitWrite {
-  readonly who: ShopperName;
-  readonly isFar: boolean;
-  /** The position of the put in the history. */
-  readonly index: number;
-}
-
-/** Groups the puts by the network partition during which they were made. The last group is that of the present. */
-function findSplitWrites(history: CartHistory): SplitWrite[][] {
-  const groups: SplitWrite[][] = [[]];
-  for (const [index, episode] of history.entries()) {
-    const { action, after } = episode;
-    if (sidesIn(after).some(({ length }) => length === 0)) groups.push([]);
-    else if (action.kind === "put" && isKeptPut(episode)) {
-      groups.at(-1)!.push({ who: action.who, isFar: entryOf(action.who, episode).isCutOff, index });
-    }
-  }
-  return groups;
-}
-
-/** Returns the first puts of the two shoppers on opposite sides of one network partition; none if there are no such. */
-function findOpposedWrites(history: CartHistory): SplitWrite[] {
-  for (const writes of findSplitWrites(history)) {
-    for (const write of writes) {
-      const opposed = writes.find(({ who, isFar }) => who !== write.who && isFar !== write.isFar);
-      if (opposed !== undefined) return [write, opposed];
-    }
-  }
-  return [];
-}
-
-/** @param via the nodes that the shoppers use now */
-export function hasSeparatedShoppers(history: CartHistory, via: Record<ShopperName, string>): boolean {
-  const isFar = (who: ShopperName) =>
-    now(history).nodes.some(({ name, isCutOff }) => name === via[who] && isCutOff);
-  return isFar("Ann") !== isFar("Bob") || findOpposedWrites(history).length > 0;
-}
-
-/** The first shopper to write during a network partition may use either side. The second must use the other side. */
-export function hasWrittenApart(history: CartHistory, who: ShopperName): boolean {
-  return findOpposedWrites(history).length > 0 || findSplitWrites(history).at(-1)![0]?.who === who;
-}
-
-/** Whether a read, with no node isolated, has returned as siblings the carts of both sides, or their later versions. */
-export function hasReadBothSides(history: CartHistory): boolean {
-  const opposed = findOpposedWrites(history);
-  const { after } = history.at(-1)!;
-  const values = readIn(history.at(-1)!)?.values ?? [];
-  if (opposed.length === 0 || values.length < 2 || after.nodes.some(({ isCutOff }) => isCutOff)) return false;
-  return opposed.every(({ who, index }) =>
-    history.slice(index).some(({ action, ending }) =>
-      action.kind === "put" && ending !== null && action.who === who && values.includes(action.value)
-    )
-  );
-}
-
-// Joins
+export const readsBothSides: GoalCondition = (now, history) => {
+  const read = readIn(now);
+  if (read === null || now.after.nodes.some(({ isCutOff }) => isCutOff)) return false;
+  return history.some(({ after }, index) => {
+    const diverged = findDivergedItems(after, history.slice(0, index + 1));
+    return diverged.length > 0 && isSubset(diverged, itemsIn(read.values));
+  });
+};
 
 /** Returns the owners that have joined during the history. Such a node may have the name of a removed one. */
-function findNewOwners(history: CartHistory): NodeSnapshot[] {
+function findNewOwners(snapshot: ClusterSnapshot, history: readonly Episode[]): NodeSnapshot[] {
   const wasAbsent = (name: string) =>
     history.some(({ before }) => before.nodes.every((node) => node.name !== name));
-  return ownersIn(now(history)).filter(({ name }) => wasAbsent(name));
+  return ownersIn(snapshot).filter(({ name }) => wasAbsent(name));
 }
 
-export function hasNewOwner(history: CartHistory): boolean {
-  return findNewOwners(history).length > 0;
-}
+export const hasNewOwner: GoalCondition = ({ after }, history) => findNewOwners(after, history).length > 0;
 
-export function hasKilledOldOwners(history: CartHistory): boolean {
-  const added = findNewOwners(history);
-  return added.length > 0 &&
-    ownersIn(now(history)).every((node) => added.includes(node) || node.state === "dead");
-}
+export const readsFromNewOwner: GoalCondition = (now, history) => {
+  const { before } = now;
+  const read = readIn(now);
+  const added = findNewOwners(before, history);
+  const areOthersDead = ownersIn(before).every((node) => added.includes(node) || node.state === "dead");
+  return read !== null && areOthersDead &&
+    reachedFrom(before, read.entry).some((node) =>
+      added.includes(node) && valuesOfCopy(node.copy).some((value) => read.values.includes(value))
+    );
+};
 
-export function hasReadFromNewOwner(history: CartHistory): boolean {
-  const read = readIn(history.at(-1)!);
-  if (read === null || !hasKilledOldOwners(history)) return false;
-  const { before } = history.at(-1)!;
-  return reachedFrom(before, read.entry).some(({ name, copy }) =>
-    before.owners.includes(name) && valuesOfCopy(copy).some((value) => read.values.includes(value))
-  );
-}
-
-// Losses
-
-export function hasWritten(history: CartHistory): boolean {
-  return history.some((episode) => writeIn(episode) !== null);
-}
-
-export function hasLostWrite(history: CartHistory): boolean {
-  return history.some((episode) => writeIn(episode)?.fate === "lost");
-}
+export const losesWrite: GoalCondition = ({ fates, after }) =>
+  fates.some(({ key, fate }) => key === after.key && fate === "lost");

@@ -9,6 +9,7 @@
 import { type CausalContext, decodeSeen } from "../../../../actors/dynamo/object/context.ts";
 import { hasSeen, type Sibling, type StoredObject } from "../../../../actors/dynamo/object/object.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
+import { versionIdOf } from "./snapshot.ts";
 import type { AcknowledgedWrite } from "./views.ts";
 import { partitionOfKey, type PlaygroundWorld } from "./world.ts";
 
@@ -59,7 +60,13 @@ export class WriteLedger {
     for (const entry of this.#entries) {
       if (entry.write.key === key && isSeenIn(seen, entry)) entry.versions.push(...versions);
     }
-    const write: AcknowledgedWrite = { key, value, fate: "kept", hasReachedAllOwners: false };
+    const write: AcknowledgedWrite = {
+      key,
+      value,
+      versionIds: versions.map(versionIdOf),
+      fate: "kept",
+      hasReachedAllOwners: false,
+    };
     this.#entries.add({ write, versions });
     return write;
   }
@@ -67,14 +74,9 @@ export class WriteLedger {
   /** Whether a read that returned this context has missed a write. */
   isStale(key: string, context: Uint8Array | null): boolean {
     const seen = this.#decode(key, context);
-    return this.#keptOf(key).some((entry) => !isSeenIn(seen, entry));
-  }
-
-  /** For each write of a key, returns the owners that lack it. */
-  findLacking(key: string): string[][] {
-    const owners = this.#ownersOf(key);
-    return this.#keptOf(key)
-      .map((entry) => owners.filter(({ object }) => !isKeptIn(object, entry)).map(({ name }) => name));
+    return [...this.#entries].some((entry) =>
+      entry.write.key === key && entry.write.fate === "kept" && !isSeenIn(seen, entry)
+    );
   }
 
   /** Compares all writes with the disks. Returns the writes whose fate has changed. */
@@ -82,16 +84,16 @@ export class WriteLedger {
     const changed: AcknowledgedWrite[] = [];
     for (const [key, entries] of Map.groupBy(this.#entries, ({ write }) => write.key)) {
       const objects = this.world.objectsOf(key);
-      const owners = this.#ownersOf(key);
+      const owners = this.#copiesOnOwners(key);
       for (const entry of entries) {
         const { write } = entry;
         const fate = this.#fateOf(entry, objects);
         if (fate !== write.fate) changed.push(write);
         write.fate = fate;
-        const isOnAllOwners = owners.every(({ object }) => isKeptIn(object, entry));
+        const isOnAllOwners = owners.every((object) => isKeptIn(object, entry));
         write.hasReachedAllOwners ||= isOnAllOwners;
         // Stop following a write that all owners have replaced, because garbage collection may remove its last trace.
-        const isReplaced = isOnAllOwners && !owners.some(({ object }) => hasValue(object, entry));
+        const isReplaced = isOnAllOwners && !owners.some((object) => hasValue(object, entry));
         if (isReplaced || fate === "lost") this.#entries.delete(entry);
       }
     }
@@ -104,16 +106,9 @@ export class WriteLedger {
     return this.world.paused.size > 0 ? "missing" : "lost";
   }
 
-  #keptOf(key: string): LedgerEntry[] {
-    return [...this.#entries].filter(({ write }) => write.key === key && write.fate === "kept");
-  }
-
-  #ownersOf(key: string): { name: string; object: StoredObject | null }[] {
+  #copiesOnOwners(key: string): (StoredObject | null)[] {
     const { world } = this;
-    return world.ownersOf(partitionOfKey(key)).map((name) => ({
-      name,
-      object: world.observer(name).object(key),
-    }));
+    return world.ownersOf(partitionOfKey(key)).map((name) => world.observer(name).object(key));
   }
 
   #decode(key: string, context: Uint8Array | null): CausalContext {

@@ -140,25 +140,27 @@ export class Playground {
       if (!world.members.includes(controls.via[who])) controls.via[who] = world.members[0]!;
     }
 
-    const changed = this.#ledger.review().filter(({ key }) => this.#keys.has(key));
-    const episode = finishShown(ending);
+    const fates = this.#ledger.review().filter(({ key }) => this.#keys.has(key));
+    const episode = finishShown(ending, fates);
     const narration = call ? narrateCall(call, ending!, episode) : narrateEffects(said, episode);
-    this.#story.push(withFates(narration, changed, episode.after));
+    this.#story.push(withFates(narration, episode));
     if (finishCart !== null) {
-      this.#history.push(finishCart(call?.key === CART ? ending : null));
-      this.#reached = this.#goals.map(({ isMet }) => isMet(this.#history, controls.via));
+      const now = finishCart(call?.key === CART ? ending : null, fates);
+      this.#history.push(now);
+      this.#reached = this.#goals.map(({ isMet }, index) =>
+        this.#reached[index] || isMet(now, this.#history)
+      );
     }
     return film.beats;
   }
 
   /** Notes the state of a key before an action. Returns the function that completes the episode afterwards. */
-  #beginEpisode(key: string, action: VisitorAction, log: RepairLog): (ending: Episode["ending"]) => Episode {
+  #beginEpisode(key: string, action: VisitorAction, log: RepairLog) {
     const controls = structuredClone(this.#controls);
     const before = takeSnapshot(this.#world, key);
-    const lacking = this.#ledger.findLacking(key);
-    return (ending) => {
+    return (ending: Episode["ending"], fates: Episode["fates"]): Episode => {
       const after = takeSnapshot(this.#world, key);
-      return { action, controls, before, after, ending, lacking, repairs: log.between(before, after) };
+      return { action, controls, before, after, ending, fates, repairs: log.between(before, after) };
     };
   }
 

@@ -93,7 +93,7 @@ Deno.test("each healed owner is named with the repair that reached it", async ()
   const { controls } = playground.view();
   const action = { kind: "wait" } as const;
   assertEquals(
-    narrateEffects("Done.", { action, controls, before: after, after, ending: null, lacking: [], repairs })
+    narrateEffects("Done.", { action, controls, before: after, after, ending: null, fates: [], repairs })
       .text,
     "Done. Anti-entropy brought n1 up to date. Hinted handoff brought n4 and n5 up to date.",
   );

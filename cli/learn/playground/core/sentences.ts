@@ -2,7 +2,6 @@
 
 import type { ShopperCall } from "./actions.ts";
 import {
-  type AcknowledgedWrite,
   type ClusterSnapshot,
   type CopySnapshot,
   entryOf,
@@ -51,11 +50,12 @@ export function narrateCall(call: ShopperCall, ending: ShopperResult, episode: E
 
 function narrateWrite(
   call: ShopperCall,
-  { values, sloppy }: Success,
+  { values, sloppy, write }: Success,
   { after, controls }: Episode,
 ): Narration {
   const [written = null] = values;
-  const holds = (copy: CopySnapshot | null) => copy?.siblings.some(({ value }) => value === written);
+  const holds = (copy: CopySnapshot | null) =>
+    copy?.siblings.some(({ id }) => write?.versionIds.includes(id));
   const owners = ownersIn(after).filter(({ copy }) => holds(copy));
   const fallbacks = after.nodes.filter(({ hints }) => hints.some(holds));
   const did = `${call.who} ${written === null ? `deleted ${quoted(call.key)}` : `wrote ${quoted(written)}`}`;
@@ -176,13 +176,9 @@ export function narrateEffects(said: string, { action, before, after, repairs }:
 }
 
 /** Extends a narration with the writes that have just left the last disk, or were missing and have reappeared. */
-export function withFates(
-  narration: Narration,
-  changed: readonly AcknowledgedWrite[],
-  snapshot: ClusterSnapshot,
-): Narration {
-  if (changed.length === 0) return narration;
-  const vanished = changed.filter(({ fate }) => fate !== "kept");
+export function withFates(narration: Narration, { fates, after: snapshot }: Episode): Narration {
+  if (fates.length === 0) return narration;
+  const vanished = fates.filter(({ fate }) => fate !== "kept");
   if (vanished.length === 0) {
     return { ...narration, text: `${narration.text} The missing write is on a disk again.` };
   }

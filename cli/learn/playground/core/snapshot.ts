@@ -3,10 +3,11 @@
 import { digestOf } from "../../../../actors/dynamo/merkle/digest.ts";
 import { objectHash } from "../../../../actors/dynamo/object/hash.ts";
 import { includes } from "../../../../actors/dynamo/object/merge.ts";
-import type { StoredObject } from "../../../../actors/dynamo/object/object.ts";
+import type { Sibling, StoredObject } from "../../../../actors/dynamo/object/object.ts";
 import type { Dot } from "../../../../actors/dynamo/object/version_vector.ts";
 import { fallbacksOf } from "../../../../actors/dynamo/ring/preference_list.ts";
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
+import { isRewriteMarker } from "../../lab/markers.ts";
 import type { ClusterSnapshot, CopySnapshot, MerkleBranch } from "./views.ts";
 import { partitionOfKey, type PlaygroundWorld } from "./world.ts";
 
@@ -49,15 +50,20 @@ export function takeSnapshot(world: PlaygroundWorld, key: string): ClusterSnapsh
   };
 }
 
+export function versionIdOf({ dot: { writerId, counter } }: Pick<Sibling, "dot">): string {
+  return `${writerId}:${counter}`;
+}
+
 function describeCopy({ siblings, vector }: StoredObject, names: ReadonlyMap<string, string>): CopySnapshot {
   // A writer id that belongs to no store is a retry marker, which a resent write leaves in the version vector.
   const describeDot = ({ writerId, counter }: Dot) => `${names.get(writerId) ?? "retry"}:${counter}`;
   return {
     siblings: siblings.map(({ tombstone, value, dot }) => ({
       value: tombstone ? null : decodeUtf8(value),
+      id: versionIdOf({ dot }),
       dot: describeDot(dot),
     })),
-    vector: vector.map(describeDot).sort(),
+    vector: vector.filter((dot) => !isRewriteMarker(dot)).map(describeDot).sort(),
   };
 }
 

@@ -36,8 +36,8 @@ export interface NodeSnapshot {
 }
 
 export interface CopySnapshot {
-  /** The value of a tombstone is null. A dot (the id of a version) is formatted as `n1:2`. */
-  readonly siblings: readonly { readonly value: string | null; readonly dot: string }[];
+  /** The value of a tombstone is null. `id` identifies the version, and `dot` is its short form, such as `n1:2`. */
+  readonly siblings: readonly { readonly value: string | null; readonly id: string; readonly dot: string }[];
   readonly vector: readonly string[];
 }
 
@@ -82,6 +82,8 @@ export interface AcknowledgedWrite {
   readonly key: string;
   /** Null for a delete. */
   readonly value: string | null;
+  /** The versions that the write created. There are several if it was sent again. */
+  readonly versionIds: readonly string[];
   /** A write is `missing` if no disk holds it, but a paused node may have received it. `lost` is final. */
   fate: "kept" | "missing" | "lost";
   /** Whether all owners have held the write, or a write that replaces it, at the same time. */
@@ -119,8 +121,8 @@ export interface Episode {
   readonly after: ClusterSnapshot;
   /** Null unless the action is a call for this key. */
   readonly ending: ShopperResult | null;
-  /** For each acknowledged write of the key, the owners that lacked it before the action. */
-  readonly lacking: readonly (readonly string[])[];
+  /** The acknowledged writes whose fate the action has changed, for all keys that the visitor has used. */
+  readonly fates: readonly AcknowledgedWrite[];
   readonly repairs: readonly ReplicaRepair[];
 }
 
@@ -143,7 +145,7 @@ export interface PlaygroundView {
   readonly carts: Record<ShopperName, readonly string[]>;
   /** One sentence for each action so far. */
   readonly story: readonly Narration[];
-  /** For each goal of the challenge, whether it is reached. */
+  /** For each goal of the challenge, whether it has been reached. */
   readonly reached: readonly boolean[];
   readonly traceHash: number;
 }

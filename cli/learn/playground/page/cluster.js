@@ -143,7 +143,13 @@ function Headline({ session, challenge, tip, player: { beat, isPaused, showsBack
 }
 
 function Details({ session, snapshot, story }) {
-  const { view: { keys, controls: { n, r, w, hasAntiEntropy } }, act } = session;
+  const { view: { keys, controls }, run, act } = session;
+  // The view lags behind while the worker is busy, so the controls show the visitor's latest choices.
+  const latest = (kind) => run.actions.findLast((action) => action.kind === kind);
+  const { n } = controls;
+  const quorum = latest("quorum") ?? controls;
+  const [r, w] = [Math.min(quorum.r, n), Math.min(quorum.w, n)];
+  const hasAntiEntropy = latest("antiEntropy")?.isOn ?? controls.hasAntiEntropy;
   const showKey = (key) => act({ kind: "show", key });
   const cluster = session.run.challenge === null
     ? Copies({ n, onChoose: (n) => session.start({ n }) })
