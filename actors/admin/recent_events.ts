@@ -46,33 +46,44 @@ function changesBetween(before: Overview, now: Overview): News[] {
 }
 
 function membership(before: Overview, now: Overview): UndatedNews[] {
-  const found: UndatedNews[] = [];
-  const tell = (text: string) => void found.push({ kind: "membership", isGood: null, text });
-  const nameOf = (id: string) =>
-    [...now.members, ...before.members].find((member) => member.id === id)?.address ?? id;
-  const { change } = now;
-  const describe = ({ joining, leaving, isGone }: NonNullable<typeof change>) =>
+  const gone = others(before, now).map(({ address }) => `${address} is no longer a member`);
+  const added = others(now, before).filter(({ id }) => !now.change?.joining.includes(id))
+    .map(({ address, isStaged }) => `${address} is a ${isStaged ? "staged " : ""}member now`);
+  return [...describeEnd(before, now), ...gone, ...added, ...describeBeginning(before, now)]
+    .map((text) => ({ kind: "membership", isGood: null, text }));
+}
+
+/** Says whether a membership change was cancelled or completed. The ring records the epoch of the last cancellation. */
+function describeEnd({ change, ring, clusterId }: Overview, now: Overview): string[] {
+  const { cancelEpoch = 0, members } = now;
+  if (clusterId === now.clusterId && cancelEpoch > ring.epoch) {
+    const affected = [...change?.leaving ?? [], ...change?.joining ?? []];
+    const staying = members.filter(({ id }) => affected.includes(id));
+    return [
+      "a membership change was cancelled",
+      ...staying.map(({ address }) => `${address} is still a member`),
+    ];
+  }
+  // A cancelled change continues until the partitions that have already moved are settled.
+  const isComplete = change !== null && change.since !== now.change?.since && cancelEpoch <= change.since;
+  return isComplete ? ["the membership change is complete"] : [];
+}
+
+function describeBeginning(before: Overview, { change, members }: Overview): string[] {
+  if (change === null) return [];
+  const nameOf = (id: string) => members.find((member) => member.id === id)?.address ?? id;
+  const describe = ({ joining, leaving, isGone }: typeof change) =>
     joining.length === 0
-      ? leaving.map((id) => `${nameOf(id)} ${isGone ? "is removed" : "leaves"}`)
+      ? leaving.map((id) =>
+        isGone ? `the removal of ${nameOf(id)} has begun` : `${nameOf(id)} has begun to leave`
+      )
       : joining.map((id, at) =>
-        `${nameOf(id)} ${leaving[at] ? `takes the place of ${nameOf(leaving[at])}` : "joins"}`
+        `${nameOf(id)} has begun to ${leaving[at] ? `replace ${nameOf(leaving[at])}` : "join"}`
       );
   // More members can be added to a replacement while it runs, so skip those that have already been reported.
-  const told = before.change !== null && before.change.since === change?.since
-    ? describe(before.change).length
-    : 0;
-  const untold = change === null ? [] : describe(change).slice(told);
-  if (untold.length > 2) tell(`${untold[0]}, in one change with ${untold.length - 1} other members`);
-  else untold.forEach(tell);
-  if (before.change !== null && change === null) {
-    tell(`the membership change is complete: ${now.members.length} members`);
-  } else if (before.change === null && change === null) {
-    for (const { address, isStaged } of others(now, before)) {
-      tell(`${address} is a ${isStaged ? "staged " : ""}member now`);
-    }
-    for (const { address } of others(before, now)) tell(`${address} is no longer a member`);
-  }
-  return found;
+  const told = before.change?.since === change.since ? describe(before.change).length : 0;
+  const untold = describe(change).slice(told);
+  return untold.length > 2 ? [`${untold[0]}, in one change with ${untold.length - 1} other members`] : untold;
 }
 
 function others(overview: Overview, other: Overview): Overview["members"] {

@@ -29,7 +29,7 @@ const STALE_MS = 20_000;
  */
 const MAX_SAMPLED = 8;
 
-export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "emptyNode">;
+export type KnownCluster = ClusterState & Pick<Overview, "node" | "change" | "cancelEpoch" | "emptyNode">;
 
 interface ReceivedReport {
   readonly atMs: number;

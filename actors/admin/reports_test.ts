@@ -138,8 +138,8 @@ Deno.test("overview: each change in the cluster is reported once", () => {
     [known(member("a"), member("b", "down")), [], ["b:3001 is down"]],
     [known(member("a"), member("b")), [full], ["b:3001 is alive again", "the store takes no writes"]],
     [known(member("a"), member("b")), [], ["solved: the store takes no writes"]],
-    [{ ...known(member("a"), member("b"), member("c")), change }, [], ["c:3001 joins"]],
-    [known(member("a"), member("b"), member("c")), [], ["the membership change is complete: 3 members"]],
+    [{ ...known(member("a"), member("b"), member("c")), change }, [], ["c:3001 has begun to join"]],
+    [known(member("a"), member("b"), member("c")), [], ["the membership change is complete"]],
     [known(member("a"), member("c")), [], ["b:3001 is no longer a member"]],
     [known(member("a"), member("c")), [], []],
   ];
@@ -148,6 +148,33 @@ Deno.test("overview: each change in the cluster is reported once", () => {
     assertEquals(overviews.next(state, 0, 0).news.map(({ text }) => text), expected);
   }
   assertEquals(overviews.past.news.length, steps.flatMap(([, , expected]) => expected).length);
+});
+
+Deno.test("overview: a cancelled change is never reported as complete, and its members as still there", () => {
+  const moves = { since: 2, copying: 1, settling: 0, bytesLeft: 1, away: [], hintsLeft: null, flows: [] };
+  const settling = { ...moves, joining: [], leaving: [], isGone: false };
+  const all = known(member("a"), member("b"));
+  const cases = [
+    [{ leaving: ["b"], isGone: true }, all, "the removal of b:3001 has begun", "b:3001 is still a member"],
+    [{ leaving: ["b"] }, all, "b:3001 has begun to leave", "b:3001 is still a member"],
+    [{ joining: ["b"] }, known(member("a")), "b:3001 has begun to join", "b:3001 is no longer a member"],
+  ] as const;
+  for (const [change, after, begun, outcome] of cases) {
+    // Partitions that had already moved may still be settling after the cancellation.
+    for (const rest of [null, settling]) {
+      const overviews = new Overviews();
+      overviews.next(after, 0, 0);
+      overviews.next({ ...all, ring: { epoch: 2, checksum: 2 }, change: { ...settling, ...change } }, 0, 0);
+      const cancelled = { ...after, ring: { epoch: 3, checksum: 3 }, cancelEpoch: 3 };
+      overviews.next({ ...cancelled, change: rest }, 0, 0);
+      overviews.next(cancelled, 0, 0);
+      assertEquals(overviews.past.news.map(({ text }) => text), [
+        begun,
+        "a membership change was cancelled",
+        outcome,
+      ]);
+    }
+  }
 });
 
 Deno.test("overview: a node remembers a limited number of measurements, and of changes in the cluster", () => {

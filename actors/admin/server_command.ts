@@ -135,9 +135,40 @@ function emptyNodeCommand(
     ...place,
     ...more,
     ...Object.fromEntries(Object.entries(flags).filter(([name]) => SHARED.test(name))),
+    ...clientPortFlags({ address: own, flags }, address),
     ...zone !== "default" && { zone },
     ...directory !== undefined && !isLoopback(host) && { "storage-path": directory },
   });
+}
+
+/** The flags of the Redis and HTTP ports, except for the addresses that lead to one particular node. */
+const CLIENT_PORTS = /^(resp|http)-(?!advertise$|url$)/;
+
+/**
+ * Returns the flags with which a new node at `address` serves Redis and HTTP as the advising node does. The ports are
+ * shifted by as much as the native port, as `--node-number` shifts them.
+ */
+function clientPortFlags(
+  { address: own, flags }: Pick<Adviser, "address" | "flags">,
+  address: string,
+): ServerFlags {
+  const { host, port } = split(address);
+  const offset = Number(port) - Number(split(own).port);
+  const isSameMachine = host === split(own).host;
+  const taken = isSameMachine
+    ? [split(own).port, port, flags["resp-port"], flags["http-port"]].map(Number)
+    : [];
+  const adapt = (name: string, value: string) => {
+    if (name.endsWith("-host")) return isSameMachine || isLoopback(value) || isWildcard(value) ? value : host;
+    if (!name.endsWith("-port") || value === "0") return value;
+    let shifted = Number(value) + offset;
+    if (shifted > 65_535) shifted = Number(value) - offset;
+    while (taken.includes(shifted)) shifted++;
+    taken.push(shifted);
+    return String(shifted);
+  };
+  const inherited = Object.entries(flags).filter(([name]) => CLIENT_PORTS.test(name));
+  return Object.fromEntries(inherited.map(([name, value]) => [name, adapt(name, value)]));
 }
 
 /** Returns the directory of the node at `port`, as `--node-number` names it. The node at `ownPort` uses `path`. */

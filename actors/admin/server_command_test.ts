@@ -1,15 +1,34 @@
 /** Tests of the `denamo server` commands in advice. */
 
 import { assertEquals } from "../../storage/util/testing/assert.ts";
-import { startFurtherNode, trialFlags } from "./server_command.ts";
+import { type ServerFlags, startFurtherNode, startOnNewMachine, trialFlags } from "./server_command.ts";
 
 Deno.test("an advised empty node has its address, the secret and the cluster's settings, and does not bootstrap", () => {
   const flags = { host: "0.0.0.0", "secret-path": "/etc/my secret", partitions: "4", "http-port": "9001" };
   assertEquals(
     startFurtherNode({ address: "a.example:3001", flags, ring: { members: [] } }, [], false, "").help.command,
     "denamo server -p 3002 --host 0.0.0.0 --advertise a.example:3002 --may-bootstrap false " +
-      '--secret-path "/etc/my secret" --partitions 4',
+      '--secret-path "/etc/my secret" --partitions 4 --http-port 9002',
   );
+});
+
+Deno.test("an advised node serves Redis and HTTP like its adviser, on ports that the adviser does not use", () => {
+  const advise = (flags: ServerFlags) =>
+    startFurtherNode(
+      { address: "127.0.0.1:3001", flags, ring: { members: [] } },
+      ["127.0.0.1:3003"],
+      true,
+      "",
+    )
+      .help.command.replace("denamo server -p 3004 --seeds 127.0.0.1:3001 ", "");
+  assertEquals(
+    advise({ "resp-port": "6380", "resp-cluster": "true", "resp-advertise": "a:1", "http-port": "9001" }),
+    "--resp-port 6383 --resp-cluster true --http-port 9004",
+  );
+  assertEquals(advise({ "resp-port": "8000", "http-port": "8003" }), "--resp-port 8004 --http-port 8006");
+  const flags = { "resp-port": "6380", "resp-host": "a.example" };
+  const { command } = startOnNewMachine({ address: "a.example:3001", flags, ring: { members: [] } }, "");
+  assertEquals(command.slice(command.indexOf("--resp")), "--resp-port 6380 --resp-host NEW-HOST");
 });
 
 Deno.test("the members of a trial get addresses that no member of production has, also on a shared machine", () => {

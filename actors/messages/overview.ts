@@ -170,6 +170,8 @@ export type Overview = Omit<ClusterState, "members"> & {
   readonly problems: readonly ReportedProblem[];
   readonly members: readonly MemberOverview[];
   readonly change: (MovesView & { readonly flows: readonly Flow[] }) | null;
+  /** The epoch in which a membership change was last cancelled; absent if none was. */
+  readonly cancelEpoch?: number;
   readonly sample: Sample;
   /** How to start an empty node that can then join or replace a member, and the address that it will have. */
   readonly emptyNode: { readonly address: string; readonly help: Help };

@@ -111,6 +111,14 @@ export class Watcher {
     this.#dashboards.set(send, null);
     return () => void this.#dashboards.delete(send);
   }
+
+  /** Tells the open dashboards that this node has left its cluster, and removes them. Returns how many there were. */
+  announceDeparture(): number {
+    const { size } = this.#dashboards;
+    for (const send of this.#dashboards.keys()) send(event("left", {}));
+    this.#dashboards.clear();
+    return size;
+  }
 }
 
 /** The route that streams events to dashboards. It calls `refresh` when a dashboard opens, to refresh the status. */
@@ -120,7 +128,8 @@ export function overviewRoute(watcher: Watcher, refresh: () => void): Route {
     summary: "Stream the state of the whole cluster",
     description:
       "Sends the event `past` with the metrics and changes of the last hours and the user who has logged in, " +
-      "and then every three seconds the event `overview` with the members, their status reports, and all problems.",
+      "and then every three seconds the event `overview` with the members, their status reports, and all problems. " +
+      "A node that has left its cluster ends the stream with the event `left`.",
     answers: STREAM,
     answer: ({ user }) =>
       eventStream((send) => {

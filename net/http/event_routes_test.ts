@@ -43,7 +43,7 @@ Deno.test("events: a client gets the state of the node every second, until the c
 
 Deno.test("dashboard: a newly opened page first receives the recent history of the metrics; a closed page receives nothing", async () => {
   let sample = { atMs: 0 };
-  const ask = () => Promise.resolve({ members: [], problems: [], change: null, sample });
+  const ask = () => Promise.resolve({ members: [], problems: [], ring: { epoch: 1 }, change: null, sample });
   const watcher = new Watcher({ ask } as unknown as Operator);
   const next = async () => {
     sample = { atMs: sample.atMs + 1 };

@@ -88,6 +88,7 @@ export function follow(on) {
       wasLive = true;
       awaitOverview();
     });
+    own.addEventListener("left", () => on.stop({ phase: "left" }));
     own.addEventListener("error", async () => {
       own.close();
       // An `EventSource` does not reveal why it has failed, but an ordinary request does.

@@ -73,8 +73,7 @@ const HALF_LABEL_PX = 26;
 const LATENCY = 1;
 
 /**
- * Returns the samples of a range. If there are many, adjacent samples are merged, keeping their maximum latency and
- * averaging their other figures.
+ * Returns the samples of a range. If there are many, adjacent samples are merged.
  * @returns {import("../../../actors/messages/overview.ts").Sample[]}
  */
 export function thinned(samples, { fromMs, toMs }) {
@@ -82,33 +81,32 @@ export function thinned(samples, { fromMs, toMs }) {
   const inRange = samples.filter(({ atMs }) => atMs >= fromMs - intervalMs && atMs <= toMs + intervalMs);
   // Align the groups to absolute time, not to the start of the range, or the lines would jitter as it moves.
   const groups = Map.groupBy(inRange, ({ atMs }) => Math.floor(atMs / intervalMs)).values();
-  return [...groups].map((some) => {
-    const mean = (name) => {
-      const values = some.flatMap((sample) => sample[name] ?? []);
-      return values.length === 0 ? null : values.reduce((sum, value) => sum + value) / values.length;
-    };
-    const latencies = some.flatMap(({ p99Ms }) => p99Ms ?? []);
-    const names = ["reads", "writes", "failures", "hints", "repairs"];
-    return {
-      ...Object.fromEntries(names.map((name) => [name, mean(name)])),
-      atMs: some.at(-1).atMs,
-      p99Ms: latencies.length === 0 ? null : Math.max(...latencies),
-      members: joinMembers(some),
-      partial: some.findLast(({ partial }) => partial)?.partial,
-    };
-  });
+  return [...groups].map(merged);
+}
+
+/** Merges samples into one, which has their maximum latency and the averages of their other figures. */
+function merged(samples) {
+  const figures = ["reads", "writes", "failures", "p99Ms", "hints", "repairs"]
+    .map((name) => [name, combined(samples.flatMap((sample) => sample[name] ?? []), name === "p99Ms")]);
+  return {
+    ...Object.fromEntries(figures),
+    atMs: samples.at(-1)?.atMs,
+    members: joinMembers(samples),
+    partial: samples.findLast(({ partial }) => partial)?.partial,
+  };
+}
+
+function combined(values, isLatency) {
+  if (values.length === 0) return null;
+  return isLatency ? Math.max(...values) : values.reduce((sum, value) => sum + value) / values.length;
 }
 
 function joinMembers(samples) {
   const all = samples.flatMap(({ members = {} }) => Object.entries(members));
   return Object.fromEntries([...Map.groupBy(all, ([ordinal]) => ordinal)].map(([ordinal, some]) => {
-    const joined = CHARTS.map((_, index) => {
-      const values = some.flatMap(([, figures]) => figures[index] ?? []);
-      if (values.length === 0) return null;
-      return index === LATENCY
-        ? Math.max(...values)
-        : values.reduce((sum, value) => sum + value) / values.length;
-    });
+    const joined = CHARTS.map((_, index) =>
+      combined(some.flatMap(([, figures]) => figures[index] ?? []), index === LATENCY)
+    );
     return [ordinal, joined];
   }));
 }
@@ -153,7 +151,10 @@ export function Charts({ samples, news, marks, overview, asOf }) {
   const sinceMs = Math.min(held.current[0].atMs, toMs - MIN_MS);
   const range = chosen ?? { fromMs: Math.max(sinceMs, toMs - minutes * 60_000), toMs };
   const shown = useMemo(() => thinned(held.current, range), [held.current, range.fromMs, range.toMs]);
-  const sample = shown[pointed ?? -1] ?? held.current.at(-1);
+  const isRange = chosen !== null && pointed === null;
+  const isInRange = ({ atMs }) => atMs >= range.fromMs && atMs <= range.toMs;
+  const sample = shown[pointed ?? -1] ??
+    (chosen ? merged(held.current.filter(isInRange)) : held.current.at(-1));
   const near = pointed === null ? null : nearest(news, sample.atMs, (range.toMs - range.fromMs) / 60);
   const hasEach = samples.at(-1).members !== undefined && marks.size > 1;
   const isEach = wantsEach && hasEach;
@@ -191,7 +192,7 @@ export function Charts({ samples, news, marks, overview, asOf }) {
           const lines = isEach ? memberLines(chart, marks) : totalLines(chart);
           return html`
             <figure key=${chart.title}>
-              <${Caption} ...${{ chart, lines, sample, overview, isEach }} />
+              <${Caption} ...${{ chart, lines, sample, overview, isEach, isRange }} />
               <${Chart} key=${lines.map(({ colour }) => colour).join()} samples=${shown} onChoose=${setChosen}
                 onPoint=${setPointed} isPointed=${pointed !== null} ...${{ chart, lines, news, range }} />
             </figure>
@@ -203,7 +204,7 @@ export function Charts({ samples, news, marks, overview, asOf }) {
 }
 
 /** The figure of a sample in words. It says so if the figure is unknown, or leaves out some members. */
-function Caption({ chart, lines, sample, overview, isEach }) {
+function Caption({ chart, lines, sample, overview, isEach, isRange }) {
   const isKnown = sample[chart.lines[0]] !== null;
   const { partial } = sample;
   let meaning = "Nothing was measured at this time.";
@@ -211,8 +212,11 @@ function Caption({ chart, lines, sample, overview, isEach }) {
   else if (sample.reads !== null) meaning = chart.whyUnknown;
   return html`
     <figcaption><h3>${chart.title}</h3> <strong>${isKnown ? chart.value(sample) : "unknown"}</strong>
+      ${isKnown && isRange && html`<small>${chart === CHARTS[LATENCY] ? "at most" : "on average"}</small>`}
       ${isKnown && partial?.counted > 0 &&
-        html`<small class="warning">on ${partial.counted} of ${partial.members} members</small>`}
+        html`<small class="warning">${
+          isRange && "at times "
+        }on ${partial.counted} of ${partial.members} members</small>`}
       ${isEach ? html`<${Legend} ...${{ chart, lines, sample }} />` : html`<p>${meaning}</p>`}</figcaption>
   `;
 }

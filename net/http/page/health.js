@@ -60,6 +60,7 @@ export function actionOf(command) {
 /** How many kinds of problems are shown until the user expands the list. */
 const FEW = 3;
 
+/** `onPlan` is false if the user cannot make changes. The report then shows commands instead of buttons. */
 export function HealthReport({ overview, source, asOf, ring, marks, onPlan }) {
   const { severity, problems, members, change, sample: { atMs: nowMs } } = overview;
   const away = new Set(members.filter(({ liveness }) => liveness !== "alive").map(({ id }) => id));
@@ -74,8 +75,9 @@ export function HealthReport({ overview, source, asOf, ring, marks, onPlan }) {
       <h1 id="health" aria-live="polite"><${Severity} severity=${asOf ? "unknown" : severity} />
         ${verdictOf(overview, source)}</h1>
       <p class="lead">${lead}</p>
-      ${source.phase === "lost" && html`<${OtherDashboards} overview=${overview} />`}
-      ${change && html`<${Change} change=${change} members=${members} />`}
+      ${["lost", "left"].includes(source.phase) && html`<${OtherDashboards} overview=${overview} />`}
+      ${change && source.phase !== "left" &&
+        html`<${Change} ...${{ change, members }} canCancel=${Boolean(onPlan)} />`}
       ${!change && html`<${Staged} members=${members} />`}
       <ol class="problems">
         ${shown.map((group) =>
@@ -189,7 +191,7 @@ function Subject({ address, mark }) {
 /** Shows a button if the dashboard can run the command, and otherwise the command for the user to type. */
 function Help({ command, onPlan }) {
   const action = actionOf(command);
-  if (action === null) return html`<${Command} text=${command} />`;
+  if (action === null || !onPlan) return html`<${Command} text=${command} />`;
   if (action.plan === undefined) return html`<${Act} ...${action} />`;
   const plan = () => onPlan({ kind: action.plan, member: action.member, isMachine: action.isMachine });
   return html`<button onClick=${plan}>${action.label}</button>`;
@@ -248,12 +250,12 @@ function describeWorkLeft({ copying, settling, bytesLeft, hintsLeft }) {
   return `${hintsLeft === null ? "hints" : counted(hintsLeft, "hint")} to hand over`;
 }
 
-function Change({ change, members }) {
+function Change({ change, members, canCancel }) {
   const next = change.queued === undefined ? "" : ` Waiting to join: ${named(change.queued)}.`;
   const what = describeChange(change, members);
   const left = describeWorkLeft(change);
   return html`
     <p class="change"><span><strong>${what ?? "Finishing moves"}:</strong> ${left}.${next}</span>
-      ${what !== null && html`<${Act} label="Cancel the change" path="members/cancel" />`}</p>
+      ${what !== null && canCancel && html`<${Act} label="Cancel the change" path="members/cancel" />`}</p>
   `;
 }

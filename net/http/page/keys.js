@@ -4,14 +4,14 @@ import { html, useEffect, useState } from "./preact.js";
 import { ask } from "./api.js";
 import { useEscape } from "./controls.js";
 import { Replicas } from "./replicas.js";
-import { bytesOf, escaped, Value } from "./values.js";
+import { bytesOf, escaped, isCutOff, Value } from "./values.js";
 import { databaseInWords, keyOf, keyPath, keyText, LOCKS_DATABASE, moment, sentence } from "./words.js";
 
 /** How many keys a listing shows, and how many requests it may send. Each request may enter the slow log. */
 const MAX_LISTED = 10, MAX_PAGES = 3;
 const DATABASES = Array.from({ length: LOCKS_DATABASE + 1 }, (_, database) => database);
 
-export function Keys({ marks, lookup: { found, find, keep, close }, onPoint }) {
+export function Keys({ marks, lookup: { found, find, keep, close }, canWrite, onPoint }) {
   const [text, setText] = useState("");
   const [database, setDatabase] = useState(0);
   /** The prefix of the listing that is shown; null if there is none. */
@@ -54,7 +54,7 @@ export function Keys({ marks, lookup: { found, find, keep, close }, onPoint }) {
         id="escapes">Escape binary bytes as <code>\\x00</code>, and a backslash as <code>\\\\</code>.</small>
       <div role="status">
         ${prefix && html`<${Listing} prefix=${prefix} onFind=${find} />`}
-        ${found && html`<${Found} ...${{ found, marks, onPoint, onKeep: keep }} />`}
+        ${found && html`<${Found} ...${{ found, marks, onPoint, onKeep: canWrite && keep }} />`}
       </div>
     </section>
   `;
@@ -124,13 +124,20 @@ function Read({ read: { values, sloppy, error }, onKeep }) {
       : html`<p>This key does not exist.</p>`;
   }
   const hasSiblings = values.length > 1;
+  // Values that are cut off may look identical. Keeping any value would discard data that the user has not seen.
+  const isComparable = !values.some(isCutOff);
+  const keep = hasSiblings && isComparable && onKeep;
   return html`
     ${sloppy && html`<p class="warning">Too few replicas answered, so this may be outdated.</p>`}
     ${hasSiblings && html`<p>
       <strong>${values.length} values were written concurrently.</strong>
-      ${onKeep && " Choose the one to keep, or let your application merge them."}</p>`}
+      ${keep && " Choose the one to keep, or let your application merge them."}
+      ${
+      !isComparable &&
+      html`${" "}They are too long to compare here. <code>denamo get</code> prints them in full.`
+    }</p>`}
     <div class="values">
-      ${values.map((value) => html`<${Value} value=${value} onKeep=${hasSiblings ? onKeep : null} />`)}
+      ${values.map((value) => html`<${Value} value=${value} onKeep=${keep} />`)}
     </div>
   `;
 }

@@ -11,7 +11,7 @@ const ADMIN_ONLY = { placeError: "Only administrators can see the replicas." };
  * Returns the latest lookup (`found`, or null), and the functions that change it. While the node is being asked, `found`
  * has only the key and a `progress` text, so that no earlier value or button appears under the key's name.
  */
-export function useLookup(user) {
+export function useLookup(isAdmin) {
   const [found, setFound] = useState(null);
   const latest = useRef(null);
   const show = (next) => {
@@ -21,7 +21,7 @@ export function useLookup(user) {
   const find = async (key, notice = null) => {
     const pending = { key, notice, progress: "Looking it up…" };
     show(pending);
-    const [read, replicas] = await Promise.all([readKey(key), readReplicas(key, user)]);
+    const [read, replicas] = await Promise.all([readKey(key), isAdmin ? readReplicas(key) : ADMIN_ONLY]);
     // Another key may have been asked for in the meantime.
     if (latest.current === pending) show({ key, notice, atMs: Date.now(), read, ...replicas });
   };
@@ -49,15 +49,11 @@ async function readKey(key, more = "") {
   });
 }
 
-async function readReplicas(key, user) {
-  // Do not ask in vain, because the audit log records each forbidden request.
-  if (user !== null && (user.role !== "admin" || user.prefixes.length > 0)) return ADMIN_ONLY;
+async function readReplicas(key) {
   try {
     return { place: await ask(`explain/${queryOf(key)}&timeout=2000`) };
-  } catch ({ code, message }) {
-    return code === "forbidden"
-      ? ADMIN_ONLY
-      : { placeError: `The replicas cannot be shown. ${sentence(message)}` };
+  } catch ({ message }) {
+    return { placeError: `The replicas cannot be shown. ${sentence(message)}` };
   }
 }
 

@@ -11,7 +11,7 @@ import { Members } from "./members.js";
 import { Incompatibilities } from "./incompatibilities.js";
 import { marksOf, Ring } from "./ring.js";
 import { Slow } from "./slow.js";
-import { Banner, Connection, timeIfOld } from "./source.js";
+import { Banner, Connection, isDisconnected, timeIfOld } from "./source.js";
 import { Story } from "./story.js";
 import { Top } from "./top.js";
 import { HealthReport, verdictOf } from "./health.js";
@@ -24,28 +24,40 @@ function useCluster() {
   useEffect(() =>
     follow({
       overview(overview, past) {
-        const address = overview.members.find(({ id }) => id === overview.node)?.address ?? "this node";
-        setCluster(({ history, user }) => ({
+        const address = overview.members.find(({ id }) => id === overview.node)?.address;
+        setCluster(({ source, history, user }) => ({
           overview,
-          source: { phase: "live", address, atMs: Date.now() },
+          source: { phase: "live", address: address ?? source.address ?? "this node", atMs: Date.now() },
           history: extendHistory(history, overview, past),
           user: past === null ? user : past.user ?? null,
         }));
       },
       stop({ phase, cause }) {
-        setCluster((before) => ({ ...before, source: { ...before.source, phase, cause } }));
+        // The page keeps trying after its node has left, because a load balancer may lead to another node.
+        setCluster((before) =>
+          before.source.phase === "left" ? before : { ...before, source: { ...before.source, phase, cause } }
+        );
       },
     }), []);
   return cluster;
 }
 
-function Page() {
-  const { overview, source, history, user } = useCluster();
+/** The key discards everything that the page has fetched when the user's permissions change. */
+function Dashboard() {
+  const cluster = useCluster();
+  return html`<${Page} key=${JSON.stringify(cluster.user)} ...${cluster} />`;
+}
+
+function Page({ overview, source, history, user }) {
   const [ring, setRing] = useState(null);
   const [pointed, setPointed] = useState(null);
   const [plan, setPlan] = useState(null);
   const side = useRef(null);
-  const lookup = useLookup(user);
+  // A cluster without a secret has no users. Do not ask in vain, because the audit log records each forbidden request.
+  const isAdmin = user === null || (user.role === "admin" && user.prefixes.length === 0);
+  const canChange = isAdmin && !isDisconnected(source);
+  const canWrite = user?.role !== "read" && !isDisconnected(source);
+  const lookup = useLookup(isAdmin);
   const title = overview === null ? "denamo" : `${verdictOf(overview, source)}: ${overview.cluster} (denamo)`;
   // An ordinary effect would be delayed while the page is hidden.
   useLayoutEffect(() => {
@@ -70,21 +82,32 @@ function Page() {
   };
   return html`
     <header class="top">
+      <button class="skip" onClick=${() =>
+        side.current.querySelector("input").focus()}>Skip to Find a key</button>
       <img src="page/icon.svg" alt="" width="20" /> <strong>denamo</strong>
       <span>cluster ${overview.cluster}</span>
       <${Connection} ...${{ source, asOf, user }} />
     </header>
     <main class=${asOf ? "old" : ""}>
-      <${HealthReport} ...${{ overview, source, asOf, ring, marks, onPlan: setPlan }} />
-      <${Members} ...${{ overview, asOf, marks, pointed, onPoint: setPointed, plan, onPlan: setPlan }} />
+      <${HealthReport} ...${{ overview, source, asOf, ring, marks, onPlan: canChange && setPlan }} />
+      <${Members} ...${{
+        overview,
+        asOf,
+        marks,
+        pointed,
+        onPoint: setPointed,
+        plan,
+        canChange,
+        onPlan: setPlan,
+      }} />
       <${Incompatibilities} ...${{ members, asOf }} />
       <${Charts} samples=${history.samples} news=${history.news} ...${{ marks, overview, asOf }} />
       <${Story} news=${history.news} sinceMs=${history.samples[0].atMs} asOf=${asOf} />
-      <${Top} ...${{ source, onFind }} />
+      <${Top} ...${{ source, isAdmin, onFind }} />
       <${Slow} ...${{ members, marks, source }} />
     </main>
     <aside ref=${side} class=${asOf ? "old" : ""}>
-      <${Keys} ...${{ marks, lookup, onPoint: setPointed }} />
+      <${Keys} ...${{ marks, lookup, canWrite, onPoint: setPointed }} />
       ${ring && html`
         <${Ring} plan=${plan?.seen ?? null} place=${lookup.found?.place ?? null} onPoint=${setPointed}
           ...${{ ring, marks, members, change, pointed, asOf }} />
@@ -96,4 +119,4 @@ function Page() {
 
 const root = document.getElementById("page");
 watchKeyboard(root);
-render(html`<${Page} />`, root);
+render(html`<${Dashboard} />`, root);

@@ -66,7 +66,7 @@ function figureOf(member, column) {
   return hasCurrentReport(member) ? COLUMNS[column].figure(member) : null;
 }
 
-export function Members({ overview, asOf, marks, pointed, onPoint, plan, onPlan }) {
+export function Members({ overview, asOf, marks, pointed, onPoint, plan, canChange, onPlan }) {
   const { members, node } = overview;
   const [order, setOrder] = useState({ column: null, isUp: false });
   const [wanted, setWanted] = useState("");
@@ -83,7 +83,8 @@ export function Members({ overview, asOf, marks, pointed, onPoint, plan, onPlan 
             aria-label="Show only members with this address or zone" onInput=${({ target }) =>
               setWanted(target.value)} />
         `}
-        <button onClick=${() => onPlan({ kind: "join", member: null })}>Add a member</button>
+        ${canChange &&
+          html`<button onClick=${() => onPlan({ kind: "join", member: null })}>Add a member</button>`}
       </header>
       ${plan && html`<${Plan} key=${plan.member} ...${{ plan, overview, onPlan }} />`}
       <table>
@@ -102,7 +103,7 @@ export function Members({ overview, asOf, marks, pointed, onPoint, plan, onPlan 
           ${shown.map((member) =>
             html`
               <${Row} key=${member.id} mark=${marks.get(member.id)}
-                ...${{ member, version, asOf, pointed, onPoint, onPlan }} />
+                ...${{ member, version, asOf, pointed, onPoint, onPlan: canChange && onPlan }} />
             `
           )}
         </tbody>
@@ -146,10 +147,12 @@ function Row({ member, mark, version, asOf, pointed, onPoint, onPlan }) {
         const style = figure === null ? "figure unknown" : "figure";
         return html`<td class=${style} data-name=${name}>${figure !== null && text(figure, summary)}</td>`;
       })}
-      <td class="act"><button class="plain" aria-label=${`Change ${address}`}
-        onFocus=${() => onPoint(id)} onBlur=${() => onPoint(null)}
-        onClick=${() =>
-          onPlan({ kind: isAway ? "force-remove" : "leave", member: address })}>Change</button></td>
+      <td class="act">${onPlan && html`
+        <button class="plain" aria-label=${`Change ${address}`}
+          onFocus=${() => onPoint(id)} onBlur=${() => onPoint(null)}
+          onClick=${() =>
+            onPlan({ kind: isAway ? "force-remove" : "leave", member: address })}>Change</button>
+      `}</td>
     </tr>
   `;
 }

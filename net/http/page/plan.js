@@ -74,8 +74,8 @@ export function Plan({ plan, overview: { members, emptyNode }, onPlan }) {
       if (latest.current !== path) return;
       setError("");
       onPlan({ ...plan, seen: { ...preview, flows: flowsOf(preview.transfers) } });
-    } catch ({ code, message }) {
-      refuse(code === "forbidden" ? "only administrators can change the members" : message);
+    } catch ({ message }) {
+      refuse(message);
     }
   };
   const commit = async () => {
@@ -114,20 +114,19 @@ export function Plan({ plan, overview: { members, emptyNode }, onPlan }) {
   return html`
     <section class="plan" aria-labelledby="plan" ref=${panel}>
       <h3 id="plan">${title}</h3>
-      ${kind === "join"
-        ? html`<p>First ${emptyNode.help.purpose}: <${Command} text=${emptyNode.help.command} /></p>`
-        : !isMachine && html`
-          <fieldset><legend>Choose an action</legend>
-            ${Object.entries(KINDS).filter(([, { name }]) => name).map(([choice, { name, meaning }]) =>
-              html`
-                <label><input type="radio" name="kind" checked=${choice === kind}
-                  onChange=${() =>
-                    onPlan({ kind: choice, member })} /> <span><b>${name}.</b> ${meaning}</span></label>
-              `
-            )}
-          </fieldset>
-        `}
+      ${kind !== "join" && !isMachine && html`
+        <fieldset><legend>Choose an action</legend>
+          ${Object.entries(KINDS).filter(([, { name }]) => name).map(([choice, { name, meaning }]) =>
+            html`
+              <label><input type="radio" name="kind" checked=${choice === kind}
+                onChange=${() =>
+                  onPlan({ kind: choice, member })} /> <span><b>${name}.</b> ${meaning}</span></label>
+            `
+          )}
+        </fieldset>
+      `}
       ${needsNode && html`
+        <p>First ${emptyNode.help.purpose}: <${Command} text=${emptyNode.help.command} /></p>
         <form onSubmit=${onSubmit}>
           <label>Address of the empty node
             <input required value=${typed} placeholder=${emptyNode.address}

@@ -7,7 +7,7 @@ import { ask } from "./api.js";
 import { html, useEffect, useRef, useState } from "./preact.js";
 import { named } from "./advice.js";
 import { Heading, timeIfOld } from "./source.js";
-import { clock, duration, moment, sentence } from "./words.js";
+import { clock, duration, keyOf, keyText, moment, sentence } from "./words.js";
 
 const EVERY_MS = 5_000;
 
@@ -32,16 +32,6 @@ export function stepsOf(spans) {
   return below(null);
 }
 
-/** Asks for the slowest requests. Behind a load balancer, a node of release 0.1 may answer: it knows only its own. */
-async function askSlowest() {
-  try {
-    return await ask("slowest");
-  } catch (error) {
-    if (error.code !== "not-found") throw error;
-    return { requests: await ask("slow-requests"), silent: [], isOneNode: true };
-  }
-}
-
 export function Slow({ members, marks, source }) {
   const place = useRef(null);
   const [{ report, atMs, error }, setState] = useState({});
@@ -52,7 +42,7 @@ export function Slow({ members, marks, source }) {
       if (document.hidden || isAsking) return;
       isAsking = true;
       try {
-        setState({ report: await askSlowest(), atMs: Date.now() });
+        setState({ report: await ask("slowest"), atMs: Date.now() });
       } catch ({ code, message }) {
         const error = code === "forbidden" ? "this panel requires permission to read all keys" : message;
         setState((before) => ({ ...before, error: sentence(error) }));
@@ -91,10 +81,8 @@ export function Slow({ members, marks, source }) {
 }
 
 /** Says which members the list covers. */
-function Coverage({ report: { requests, silent, isOneNode }, isOld }) {
-  let where = "all members";
-  if (isOneNode) where = "the node that serves this page";
-  else if (silent.length > 0) where = "the members that responded";
+function Coverage({ report: { requests, silent }, isOld }) {
+  const where = silent.length > 0 ? "the members that responded" : "all members";
   let text = `From the last ten minutes, on ${where}.`;
   if (isOld) text = `The last known list${requests.length === 0 ? " was empty. It" : ""} covered ${where}.`;
   else if (requests.length === 0) text = `No slow requests in the last ten minutes, on ${where}.`;
@@ -113,7 +101,9 @@ function Request({ steps, index, markOf }) {
   const [{ span: whole }] = steps;
   const maxMs = Math.max(...steps.map(({ fromMs, span }) => fromMs + span.durationMs));
   const { key, user, cause } = whole.attributes;
-  const name = [whole.name, key, user && `by ${user}`, cause && `(${cause})`].filter(Boolean).join(" ");
+  const name = [whole.name, key && keyText(keyOf(key)), user && `by ${user}`, cause && `(${cause})`].filter(
+    Boolean,
+  ).join(" ");
   const line = html`<strong>${duration(whole.durationMs)}</strong> ${name} at ${whole.node},
     ${" "}${clock(whole.startMs)}${
     whole.error !== null && html`, <span class="error">${whole.error}</span>`

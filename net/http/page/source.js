@@ -12,14 +12,20 @@ import { moment, sentence } from "./words.js";
 
 /**
  * @typedef {object} Source
- * @property {"live" | "paused" | "lost" | "logged-out"} phase `paused`: the page is hidden, or has just reappeared
+ * @property {"live" | "paused" | "lost" | "left" | "logged-out"} phase `paused`: the page is hidden, or has just
+ *   reappeared. `left`: the node has left the cluster
  * @property {string} [cause] the node's own explanation of why it sends no overviews
  * @property {string} [address] the node that has sent the last overview
  * @property {number} [atMs] when the last overview arrived, by the browser's clock
  */
 
 /** What the title and the heading say in place of a verdict. */
-export const NO_VERDICT = { "paused": "Paused", "lost": "No connection", "logged-out": "Logged out" };
+export const NO_VERDICT = {
+  "paused": "Paused",
+  "lost": "No connection",
+  "left": "This node has left",
+  "logged-out": "Logged out",
+};
 
 /** Content that the page fetches by itself counts as old after this long, even while overviews arrive. */
 const CURRENT_MS = 15_000;
@@ -41,6 +47,9 @@ export function Heading({ id, title, asOf }) {
 /** Explains in a sentence why no overviews arrive. */
 export function whyOld({ phase, cause, address, atMs }) {
   if (phase === "paused") return "This page is not updated while it is hidden.";
+  if (phase === "left") {
+    return `${address ?? "The node"} has left the cluster, and no longer holds data.`;
+  }
   if (phase === "logged-out") {
     return "Your login is no longer valid: the password was changed, or the user was removed.";
   }
@@ -61,15 +70,21 @@ export function Connection({ source: { phase, address }, asOf, user }) {
   `;
 }
 
+/** Whether the page cannot reach its node. A paused page reconnects by itself as soon as it is visible. */
+export function isDisconnected({ phase }) {
+  return phase !== "live" && phase !== "paused";
+}
+
 /** Stays in view while the connection is lost, wherever the page is scrolled. */
 export function Banner({ source }) {
   const { phase } = source;
-  if (phase !== "lost" && phase !== "logged-out") return null;
+  if (!isDisconnected(source)) return null;
   return html`
     <p class="lost" role="alert">
       ${sentence(whyOld(source))}${source.atMs !== undefined &&
         " This page shows the last known state."}${" "}
-      ${phase === "lost" ? "Retrying…" : html`<a href=${urlOf("")}>Log in again</a>`}
+      ${phase === "lost" && "Retrying…"}
+      ${phase === "logged-out" && html`<a href=${urlOf("")}>Log in again</a>`}
     </p>
   `;
 }

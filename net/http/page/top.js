@@ -7,6 +7,7 @@ import { ask } from "./api.js";
 import { html, useEffect, useState } from "./preact.js";
 import { useEscape } from "./controls.js";
 import { Heading, timeIfOld } from "./source.js";
+import { reescaped } from "./values.js";
 import { databaseInWords, duration, keyOf, number, sentence, size } from "./words.js";
 
 /**
@@ -16,10 +17,11 @@ import { databaseInWords, duration, keyOf, number, sentence, size } from "./word
 const AGAIN_MS = 2_000;
 const ROWS = 10;
 
-export function Top({ source, onFind }) {
+export function Top({ source, isAdmin, onFind }) {
   const [isOpen, setOpen] = useState(false);
   const { report, atMs, error } = useSamples(isOpen);
   useEscape(isOpen, () => setOpen(false));
+  if (!isAdmin) return null;
   return html`
     <section class="hottest" aria-labelledby="hottest">
       <header>
@@ -53,7 +55,6 @@ function useSamples(isOpen) {
         refresh();
       } catch (error) {
         if (closed.signal.aborted) return;
-        if (error.code === "forbidden") return setState({ error: "this panel requires the admin role" });
         setState({ error: error.message });
         setTimeout(refresh, AGAIN_MS);
       }
@@ -94,7 +95,9 @@ function Ranking({ title, rows, total, order, setOrder, onFind }) {
       </th>
     `;
   const nameOf = ({ name, database = 0 }) => {
-    const text = html`<code>${name}</code>${database > 0 && ` (${databaseInWords(database)})`}`;
+    const text = html`<code class="name">${reescaped(name)}</code>${
+      database > 0 && ` (${databaseInWords(database)})`
+    }`;
     if (onFind === null) return text;
     return html`<button class="plain" onClick=${() =>
       onFind({ name: keyOf(name), database })}>${text}</button>`;
@@ -140,7 +143,8 @@ function Slowest({ calls }) {
         ${calls.map(({ command, key, user, member, cause, durationMs, ageMs }) =>
           html`
             <tr>
-              <th scope="row"><code>${command} ${key}</code>${user && ` by ${user}`} at ${member}</th>
+              <th scope="row"><code class="name">${command} ${reescaped(key)}</code>${user &&
+                ` by ${user}`} at ${member}</th>
               <td class="figure">${cause}</td>
               <td class="figure">${duration(durationMs)}</td>
               <td class="figure">${duration(ageMs)}</td>

@@ -2,7 +2,7 @@
 
 import { html } from "./preact.js";
 import { Action } from "./controls.js";
-import { clock, counted, duration, fromBase64, segmentsOf, size, valueText } from "./words.js";
+import { clock, counted, duration, fromBase64, keyOf, moment, segmentsOf, size, valueText } from "./words.js";
 
 /** The bytes of a key or value in an answer: text, or base64 if they are not valid text. */
 export function bytesOf({ key, key_base64: base64 }) {
@@ -14,6 +14,11 @@ export function escaped(bytes) {
   return segmentsOf(bytes).map(({ text, isEscaped }) =>
     isEscaped ? html`<span class="escaped">${text}</span>` : text
   );
+}
+
+/** Shows a key that the node has already escaped to ASCII in the same way as any other key. */
+export function reescaped(text = "") {
+  return escaped(keyOf(text));
 }
 
 /** Returns the name of a value's Redis collection type; undefined if the value is not a collection. */
@@ -31,6 +36,18 @@ export function bodyOf(shown) {
   return { body: bytesOf({ key: value, key_base64: base64 }), contentType };
 }
 
+/** Whether the page shows only a part of a value. */
+export function isCutOff(shown) {
+  const members = shown[typeOf(shown)];
+  if (members === undefined) return valueText(bodyOf(shown).body).isCut;
+  return members.length > MAX_ROWS ||
+    members.flat().some((cell) => bytesOfCell(cell).length > MAX_CELL_BYTES);
+}
+
+function bytesOfCell(cell) {
+  return bytesOf({ key: String(cell), key_base64: cell.base64 });
+}
+
 /** Shows one value of a key. If `onKeep` is given, a button resolves the conflict by keeping only this value. */
 export function Value({ value: shown, onKeep }) {
   const { value, value_base64: base64, writtenMs, expiresMs, contentType } = shown;
@@ -39,11 +56,13 @@ export function Value({ value: shown, onKeep }) {
   const { text, isCut } = valueText(bytes);
   const { title, noun } = COLLECTIONS[type] ?? {};
   const summary = type ? `${title} with ${counted(shown[type].length, noun)}` : size(bytes.length);
+  const leftMs = expiresMs - Date.now();
   return html`
     <figure>
       <figcaption>${summary}${writtenMs > 0 &&
         `, ${dateOf(writtenMs)}`}
-        ${expiresMs > 0 && `, expires in ${duration(Math.max(0, expiresMs - Date.now()))}`}
+        ${expiresMs > 0 &&
+          (leftMs > 0 ? `, expires in ${duration(leftMs)}` : `, expired at ${moment(expiresMs)}`)}
         ${!type && contentType && `, ${contentType}`}</figcaption>
       ${type
         ? html`<${Collection} type=${type} members=${shown[type]} />`
@@ -70,7 +89,7 @@ function Collection({ type, members }) {
     return type === "set" ? [member] : member;
   });
   const cell = (shown) => {
-    const bytes = bytesOf({ key: String(shown), key_base64: shown.base64 });
+    const bytes = bytesOfCell(shown);
     return html`<td><code>${escaped(bytes.subarray(0, MAX_CELL_BYTES))}${
       bytes.length > MAX_CELL_BYTES && "…"
     }</code></td>`;

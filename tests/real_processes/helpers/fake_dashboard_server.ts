@@ -6,13 +6,16 @@
  * `deno run -A tests/real_processes/helpers/fake_dashboard_server.ts down 8090`
  */
 
+import { setTimeout as delay } from "node:timers/promises";
 import type { Explanation } from "../../../actors/admin_rules/explain_answer.ts";
 import type { Preview } from "../../../actors/messages/operator_protocol.ts";
 import { type MembershipChange, plan } from "../../../actors/dynamo/ring/plan.ts";
 import { type Member, partitionOf, preferenceList } from "../../../actors/dynamo/ring/ring.ts";
 import type { Span } from "../../../actors/runtime/tracing.ts";
 import { event, EVERY_MS } from "../../../net/http/event_routes.ts";
-import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { escapeLatin1 } from "../../../actors/kv/slow_log.ts";
+import type { TopReport } from "../../../actors/messages/top_protocol.ts";
+import { decodeLatin1, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { pageRoutes } from "../../../net/http/page_files.ts";
 import { FakeCluster, type Scene, SCENES } from "../../../net/http/page/testing/fake_cluster.ts";
 import { percentDecode, splitTarget } from "../../../net/http/parameters.ts";
@@ -22,6 +25,7 @@ interface ShownValue {
   readonly value?: string;
   readonly value_base64?: string;
   readonly writtenMs: number;
+  readonly expiresMs?: number;
   readonly contentType: string;
 }
 
@@ -124,7 +128,7 @@ export class FakeDashboardServer implements AsyncDisposable {
       return Response.json({ keys: keys.filter(({ key }) => key.startsWith(prefix)), cursor: null });
     }
     if (what === "keys") return await this.#value(request, item);
-    if (what === "slow-requests") return Response.json(fakeTraces(this.cluster));
+    if (what === "top") return Response.json(await delay(TOP_MS).then(fakeTop));
     if (what === "slowest") {
       const silent = this.cluster.ring.members.filter(({ id }) => this.cluster.isDown(id));
       return Response.json({
@@ -222,6 +226,20 @@ function eventOf(name: string, data: unknown): Uint8Array {
   return encodeUtf8(event(name, data));
 }
 
+/** A key as a node reports it in its statistics. */
+const REPORTED_KEY = escapeLatin1(decodeLatin1(encodeUtf8("日本語")));
+/** How long a sample of the calls takes. The page asks again as soon as it has an answer. */
+const TOP_MS = 300;
+
+/** A hot key that is not ASCII, and a very long one. */
+function fakeTop(): TopReport {
+  const rates = (callsPerS: number) => ({ callsPerS, bytesPerS: 1_100 * callsPerS, failedPerS: 0 });
+  const keys = [{ name: REPORTED_KEY, ...rates(2_105) }, { name: "session:".repeat(120), ...rates(12) }];
+  const slow = { member: "127.0.0.1:3001", command: "GET", key: REPORTED_KEY, cause: "waiting" };
+  const slowest = [{ ...slow, durationMs: 23, ageMs: 61_000 }];
+  return { members: 3, silent: [], total: rates(4_210), keys, tags: [], users: [], slowest };
+}
+
 /** Two slow requests. The clock of the second member is a little ahead. */
 function fakeTraces({ asked, ring }: FakeCluster): readonly (readonly Span[])[] {
   const other = ring.members.find(({ id }) => id !== asked.id) ?? asked;
@@ -238,7 +256,7 @@ function fakeTraces({ asked, ring }: FakeCluster): readonly (readonly Span[])[] 
       ...{ traceId: `${request}`.repeat(32), id: `${number}`.repeat(16), name, node: at.address, durationMs },
       parentId: parent === null ? null : `${parent}`.repeat(16),
       startMs: begunMs + fromMs + (at === other ? 90 : 0),
-      ...{ attributes: {}, error: null },
+      ...{ attributes: parent === null ? { key: REPORTED_KEY } : {}, error: null },
     });
     return [
       span(1, null, "write", asked, 0, comparedMs),

@@ -91,6 +91,82 @@ test("dashboard: a user with few permissions is told that a key under their pref
   assertEquals([text.includes("does not exist"), errors], [false, []]);
 });
 
+test("dashboard: a user who may only read is offered no change", async () => {
+  const { client, addUser, openAs } = await cluster();
+  await addUser("reader", "read");
+  for (const value of ["a", "b"]) await client.put("conflict", value, PATIENT);
+  await using shown = await openAs("reader");
+  await submitKey(shown.page, "conflict");
+  await shows(shown.page, ".keys", /2 values were written concurrently/);
+  const offers = shown.page.getByRole("button", {
+    name: /^(Add a member|Change |Keep this value|Count calls)/,
+  });
+  assertEquals([await offers.allInnerTexts(), shown.errors], [[], []]);
+});
+
+test("dashboard: when a user's permissions are narrowed, the page drops what the user may no longer read", async () => {
+  const { client, addUser, openAs } = await cluster();
+  await addUser("narrowed", "read");
+  await client.set("payroll", "secret", PATIENT);
+  await using shown = await openAs("narrowed");
+  const { page } = shown;
+  await submitKey(page, "payroll");
+  await shows(page, ".values", /secret/);
+  await page.locator(".slow").scrollIntoViewIfNeeded();
+  await shows(page, ".slow", /on all members/);
+  const rights = { role: "read", prefixes: ["cart:"] } as const;
+  await client.admin("changeUser", { name: "narrowed", rights, password: null }, PATIENT);
+  await shows(page, ".top", /only cart:/);
+  await page.locator(".slow").scrollIntoViewIfNeeded();
+  const slow = await shows(page, ".slow", /requires permission/);
+  assertEquals(slow.split(/\n+/), ["Slowest requests", "This panel requires permission to read all keys."]);
+  assertEquals(await page.locator(".values").count(), 0);
+});
+
+test("dashboard: it says that a leave was cancelled, and that its own node has left", async () => {
+  await using nodes = new AsyncDisposableStack();
+  const [port] = freePorts(1) as [number];
+  const start = async (options: object) => {
+    const storage = { path: nodes.use(new Scratch()).path, reserveBytes: 0, sync: "never" } as const;
+    const node = nodes.use(
+      await Node.start({ storage, port: 0, partitions: 8, logLevel: "silent", ...options }),
+    );
+    return { address: node.address, client: nodes.use(await Client.connect(node.address)) };
+  };
+  // With one copy of each key, a leave has data to move, so pausing the background work holds it up.
+  const quorum = { n: 1, r: 1, w: 1 };
+  const [staying, leaving] = [await start({ quorum }), await start({ quorum, http: { port } })];
+  await joined(leaving.client, staying.address);
+  await until("the join", async () => (await leaving.client.admin("status", {})).moves === null);
+  for (let n = 0; n < 20; n++) await staying.client.set(`key${n}`, "v", PATIENT);
+  await using shown = await open(`http://127.0.0.1:${port}/`);
+  const { page, errors } = shown;
+  const setPaused = async (isPaused: boolean) => {
+    for (const { client } of [staying, leaving]) {
+      await client.admin("background", { set: { isPaused, maxBytesPerS: null } }, PATIENT);
+    }
+  };
+  const leave = async () => assert((await leaving.client.admin("leave", { confirmed: true }, PATIENT)).ok);
+  await setPaused(true);
+  await leave();
+  await page.locator(".change").getByRole("button", { name: "Cancel the change" }).click();
+  await page.locator(".change").waitFor({ state: "detached" });
+  const events = await page.locator(".story").innerText();
+  assertMatch(
+    events,
+    new RegExp(`${leaving.address} is still a member[^]*was cancelled[^]*has begun to leave`),
+  );
+  await setPaused(false);
+  await leave();
+  await page.locator(".lost").waitFor();
+  await page.clock.runFor(10_000);
+  assertMatch(
+    await page.locator(".health").innerText(),
+    new RegExp(`^This node has left\\s+${leaving.address} has left`),
+  );
+  assertEquals([await page.getByRole("button", { name: "Cancel the change" }).count(), errors], [0, []]);
+});
+
 test("dashboard: Keep this value writes once on a double click, and not at all if the key has changed", async () => {
   const { client, openAs } = await cluster();
   await using shown = await openAs("boss");

@@ -47,6 +47,16 @@ test("dashboard: while its node is gone, every part of the page says that it is 
   assertEquals([kept, kept.length > 0, errors], [events, true, []]);
 });
 
+test("dashboard: without a connection, the page offers no change", async () => {
+  await using server = new FakeDashboardServer(SCENES.joining);
+  await using shown = await open(server.url);
+  const changes = shown.page.getByRole("button", { name: /^(Cancel the change|Add a member|Change )/ });
+  assertEquals(await changes.count(), 6);
+  await server.stop();
+  await titleIs(shown.page, "No connection");
+  assertEquals(await changes.count(), 0);
+});
+
 test("dashboard: the charts keep their samples when the node restarts", async () => {
   await using server = new FakeDashboardServer(SCENES.healthy, freePorts(1)[0]);
   await using shown = await open(server.url);
@@ -108,17 +118,6 @@ test("dashboard: the charts and the slowest requests say which members they leav
   await shows(page, ".slow", /No response from 127\.0\.0\.1:3003\.[^]*23 ms write[^]*11 ms write/);
   assertMatch(await page.locator(".charts figcaption").first().innerText(), /on 2 of 3 members/);
 
-  // A node of release 0.1 has only its own list.
-  const error = { code: "not-found", message: "there is no /v1/slowest" };
-  await page.route("**/v1/slowest", (route) => route.fulfill({ status: 404, json: { error } }));
-  await page.route("**/v1/slow-requests", (route) => route.fulfill({ json: [] }));
-  await page.clock.fastForward(5_000);
-  await shows(
-    page,
-    ".slow",
-    /No slow requests in the last ten minutes, on the node that serves this page/,
-  );
-  await page.unrouteAll();
   await server.stop();
   await page.clock.fastForward(5_000);
   const text = await shows(page, ".slow", /The node is not responding/);

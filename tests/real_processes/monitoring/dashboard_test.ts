@@ -18,6 +18,7 @@ import {
   open,
   PHONE,
   setHidden,
+  shows,
   TABLET,
   test,
   WIDE_LAPTOP,
@@ -201,12 +202,15 @@ test("dashboard: a Redis collection is a table of its first members, and stays a
   await using node = await Node.start({ port: 0, http: { port: port! }, storage, logLevel: "silent" });
   await using client = await Client.connect(node.address);
   const many = Array.from({ length: 5_000 }, (_, n) => [`player ${n}`, n / 2]);
-  const zset = readCollection("zset", [[{ base64: "/wA=" }, "-inf"], ...many]);
+  const zsetWith = (members: typeof many) =>
+    readCollection("zset", [[{ base64: "/wA=" }, "-inf"], ...members]);
   const hash = readCollection("hash", [["__proto__", "<b>bold</b>"], ["name", "Ann"], [
     "story",
     "word ".repeat(99),
   ]]);
-  for (const { value, contentType } of [hash, zset]) await client.put("both", value, { contentType });
+  for (const { value, contentType } of [hash, zsetWith(many)]) {
+    await client.put("both", value, { contentType });
+  }
   await using shown = await open(`http://127.0.0.1:${port}/`);
   const { page, errors } = shown;
   await find(page, "both");
@@ -219,9 +223,16 @@ test("dashboard: a Redis collection is a table of its first members, and stays a
   const cells = await page.locator("figure", { hasText: "A hash with 3 fields" }).locator("td")
     .allInnerTexts();
   assertEquals([cells.slice(0, 2), cells[5]!.length], [["__proto__", "<b>bold</b>"], 201]);
-  await scores.getByRole("button", { name: "Keep this value" }).click();
+  assertEquals(await page.locator(".values button").count(), 0, "the collections are cut off");
+
+  const zset = zsetWith(many.slice(0, 99));
+  await client.put("short", zset.value, { contentType: zset.contentType });
+  await client.put("short", "text");
+  await find(page, "short");
+  await page.locator("figure", { hasText: "100 members" }).getByRole("button", { name: "Keep this value" })
+    .click();
   await until("one value", async () => await page.locator(".values figure").count() === 1);
-  const { values, contentTypes } = await client.get("both");
+  const { values, contentTypes } = await client.get("short");
   assertEquals([values.map((value) => value.toHex()), contentTypes, errors], [[zset.value.toHex()], [
     zset.contentType,
   ], []]);
@@ -269,10 +280,100 @@ test("dashboard: the charts hold still under the pointer, and a range is chosen 
   await page.mouse.move(...at(0.8), { steps: 4 });
   await page.mouse.up();
   await page.mouse.move(0, 0);
-  await until("the range", async () => /^\d\d:\d\d:\d\d to \d\d:\d\d:\d\d$/.test(await when.innerText()));
+  await shows(page, ".charts .when", /^\d\d:\d\d:\d\d to \d\d:\d\d:\d\d/);
   await page.getByRole("button", { name: "5 min" }).click();
   assertEquals(await when.innerText(), "");
   assertEquals(errors, []);
+});
+
+test("dashboard: the headlines of a chosen range are about that range", async () => {
+  await using server = new FakeDashboardServer(SCENES.healthy);
+  const { samples } = server.cluster.past;
+  samples.splice(
+    0,
+    Infinity,
+    ...samples.map((sample) => ({ ...sample, reads: 7, writes: 0, failures: 0, p99Ms: 50 })),
+  );
+  await using shown = await open(server.url);
+  const { page } = shown;
+  await page.locator(".plot").first().scrollIntoViewIfNeeded();
+  const { x, y, width } = (await page.locator(".plot").first().boundingBox())!;
+  await page.mouse.move(x + 0.4 * width, y + 40);
+  await page.mouse.down();
+  await page.mouse.move(x + 0.7 * width, y + 40, { steps: 4 });
+  await page.mouse.up();
+  await page.mouse.move(0, 0);
+  await shows(page, ".charts .when", / to /);
+  assertEquals((await page.locator(".charts figcaption strong").allInnerTexts()).slice(0, 2), [
+    "7 per second",
+    "50 ms",
+  ]);
+});
+
+test("dashboard: siblings that are cut off have no button, and say how to see them in full", async () => {
+  await using server = new FakeDashboardServer(SCENES.healthy);
+  await using shown = await open(server.url);
+  const order = (state: string) => (
+    {
+      value: JSON.stringify({ notes: "word ".repeat(1_000), state }),
+      writtenMs: 1,
+      contentType: "application/json",
+    }
+  );
+  server.values.set("order", [order("paid"), order("void")]);
+  await find(shown.page, "order");
+  assertEquals(await shown.page.locator(".values button").count(), 0);
+  await shows(shown.page, ".keys", /too long to compare here\. denamo get prints them in full/);
+});
+
+test("dashboard: a value that expires while it is shown says when it has expired", async () => {
+  await using server = new FakeDashboardServer(SCENES.healthy);
+  await using shown = await open(server.url);
+  const { page } = shown;
+  const expiresMs = Date.now() + 3_600_000;
+  server.values.set("session", [{ value: "v", writtenMs: 1, contentType: "text/plain", expiresMs }]);
+  await find(page, "session");
+  await shows(page, ".values figcaption", /expires in 59 min/);
+  await page.clock.setSystemTime(expiresMs + 1);
+  server.advance();
+  assertMatch(await shows(page, ".values figcaption", /expire(?!s in 59)/), /expired at .*\d\d:\d\d:\d\d/);
+});
+
+test("dashboard: hot keys are shown as text, in rows that stay readable on the narrowest phone", async () => {
+  await using server = new FakeDashboardServer(SCENES.healthy);
+  await using shown = await open(server.url, { viewport: { width: 320, height: 640 } });
+  const { page, errors } = shown;
+  await page.getByRole("button", { name: "Count calls" }).click();
+  const names = page.locator(".hottest tbody th");
+  await names.first().waitFor();
+  for (const name of await names.all()) {
+    const { width, height } = (await name.boundingBox())!;
+    assert(width > 250 && height < 100, `${width} by ${height} px`);
+  }
+  const texts = await names.allInnerTexts();
+  assertEquals([texts[0], errors], ["日本語", []]);
+  assertMatch(texts.at(-1)!, /^GET 日本語/);
+  await page.locator(".slow").scrollIntoViewIfNeeded();
+  await shows(page, ".slow", /write 日本語 at/);
+});
+
+test("dashboard: the first Tab stop leads to Find a key", async () => {
+  await using server = new FakeDashboardServer(SCENES.healthy);
+  await using shown = await open(server.url);
+  await shown.page.keyboard.press("Tab");
+  await shown.page.keyboard.press("Enter");
+  assertEquals(await shown.page.getByRole("search").locator("input:focus").count(), 1);
+});
+
+test("dashboard: a replacement says how to start the empty node", async () => {
+  await using server = new FakeDashboardServer(SCENES.down);
+  await using shown = await open(server.url);
+  await shown.page.getByRole("button", { name: "Change 127.0.0.1:3003" }).click();
+  await shown.page.getByRole("radio", { name: "Replace it" }).check();
+  assertMatch(
+    await shows(shown.page, "section.plan", /Address of the empty/),
+    /start an empty node:\s+denamo server/,
+  );
 });
 
 test("dashboard: everything can be reached and used with the keyboard", async () => {
