@@ -1,7 +1,7 @@
 /**
  * The conditions of the challenges' goals. A goal names an outcome that the visitor can see, and its condition tests
- * exactly that outcome, however the visitor got there. A condition is evaluated after each action until it is met, so it
- * only has to recognise the moment in which the outcome appears.
+ * exactly that outcome, however the visitor got there. A condition is evaluated after each action until it is met, so
+ * it only has to recognise the moment in which the outcome appears.
  */
 
 import { itemsIn } from "./cart.ts";
