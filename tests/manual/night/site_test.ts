@@ -333,6 +333,10 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
   await test.step("no page scrolls sideways on a phone", async () => {
     const tooWide = [];
     for (const path of globSync("**/*.html", { cwd: scratch.path })) {
+      const isRedirect = Deno.readTextFileSync(`${scratch.path}/${path}`).startsWith(
+        '<meta http-equiv="refresh"',
+      );
+      if (isRedirect) continue;
       await visitor.open(path, PHONE);
       if (path === "playground.html") await visitor.page.locator(".ring").waitFor({ timeout: 120_000 });
       if (await visitor.overflow() > 0) tooWide.push(path);

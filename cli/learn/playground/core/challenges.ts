@@ -23,9 +23,6 @@ export interface PlaygroundChallenge {
   readonly file: string;
 }
 
-const MISS_A_WRITE =
-  "Click the node that Bob talks to, and kill it. Let Ann add something, and restart the node.";
-
 export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   name: "siblings",
   title: "Make siblings, and merge them",
@@ -77,7 +74,8 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   hasAntiEntropy: false,
   goals: [{
     text: "Read a stale cart, which lacks an acknowledged write",
-    hint: `${MISS_A_WRITE} Set R to 1, and let Bob read.`,
+    hint:
+      "Click n2, which Bob talks to, and kill it. Let Ann add something, and restart n2. Set R to 1, and let Bob read.",
     isMet: goals.readsStale,
   }, {
     text: "Choose R and W with R + W > N, write, and read",
@@ -98,7 +96,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   hasAntiEntropy: false,
   goals: [{
     text: "Let a read repair a stale owner",
-    hint: `${MISS_A_WRITE} Let Bob read, with an R of 2 or more.`,
+    hint: "With anti-entropy off, kill n2, let Ann add something, and restart n2. Let Bob read with R = 2.",
     isMet: goals.repairsBy("Read repair"),
   }, {
     text: "Let anti-entropy repair a stale owner",
@@ -119,9 +117,9 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   nodes: 5,
   hasAntiEntropy: true,
   goals: [{
-    text: "Split the network, and give each side an acknowledged item that the other lacks",
-    hint: "Click n2, which Bob talks to, and choose Isolate. Isolate n1 too, because each side needs " +
-      "W = 2 nodes. Then let Ann and Bob each add something.",
+    text: "Give each side of a split an acknowledged item of its own",
+    hint:
+      "Click n1 and n2, and choose Isolate: each side needs W = 2 nodes. Then let Ann and Bob add something.",
     isMet: goals.diverges,
   }, {
     text: "Heal the network, and get the items of both sides in one read",
@@ -163,9 +161,7 @@ export const CHALLENGES: readonly PlaygroundChallenge[] = [{
   hasAntiEntropy: true,
   goals: [{
     text: "Destroy every copy of an acknowledged write to the cart",
-    hint:
-      "Set W to 1, isolate n5, which Ann talks to, and let her add something. Killing n5 is not enough, " +
-      "because the write is on disk. Wipe each node that holds the write, even as a hint.",
+    hint: "Set W to 1, isolate n5, and let Ann add something. Then wipe n5: killing it keeps the disk.",
     isMet: goals.losesWrite,
   }],
   lesson: "An acknowledged write is on at least W disks, and usually on N. It is lost only if all of these " +
