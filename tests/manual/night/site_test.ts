@@ -333,7 +333,7 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
   await test.step("no page scrolls sideways on a phone", async () => {
     const tooWide = [];
     for (const path of globSync("**/*.html", { cwd: scratch.path })) {
-      const isRedirect = Deno.readTextFileSync(`${scratch.path}/${path}`).startsWith(
+      const isRedirect = Deno.readTextFileSync(`${scratch.path}/${path}`).includes(
         '<meta http-equiv="refresh"',
       );
       if (isRedirect) continue;
