@@ -58,8 +58,9 @@ const SOLUTIONS: Record<string, (visitor: Visitor) => AsyncGenerator<void>> = {
     await visitor.actOnNode("Isolate", "n2");
     await visitor.act("Add", ".Ann");
     await visitor.act("Add", ".Bob");
-    assertEquals((await visitor.texts(".reached")).length, 0, "a failed write reaches no goal");
+    assertEquals(await visitor.texts(".reached"), [], "a failed write reaches no goal");
     await visitor.actOnNode("Isolate", "n1");
+    await visitor.act("Add", ".Ann");
     yield await visitor.act("Add", ".Bob");
     yield await visitor.act("Heal the network");
     await visitor.act("Read cart", ".Ann");
