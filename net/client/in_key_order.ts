@@ -3,7 +3,7 @@ import type { AccessKind, KeyQueue, QueueEntry } from "../../storage/util/key_qu
 import { waitFor } from "./wait_for.ts";
 
 /** How a call uses one of its keys. */
-export interface KeyUse {
+export interface QueuedKey {
   readonly key: Uint8Array;
   readonly kind: AccessKind;
 }
@@ -14,7 +14,7 @@ export interface KeyUse {
  */
 export async function inKeyOrder<T>(
   keyQueue: KeyQueue<() => void>,
-  accesses: readonly KeyUse[],
+  accesses: readonly QueuedKey[],
   wait: { readonly clock: Clock; readonly deadline: number; readonly signal: AbortSignal | undefined },
   run: () => Promise<T>,
 ): Promise<T | "late" | "aborted"> {

@@ -14,7 +14,7 @@ import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { KeyQueue } from "../../storage/util/key_queue.ts";
 import type { CallOptions } from "./client_options.ts";
 import { abortedBy, type ClientFailure, type Outcome } from "./errors.ts";
-import { inKeyOrder, type KeyUse } from "./in_key_order.ts";
+import { inKeyOrder, type QueuedKey } from "./in_key_order.ts";
 import { timeoutOf } from "./request_builder.ts";
 import { TransactionRun, type TransactionScope } from "./transaction.ts";
 import type { Transactor } from "./transactor.ts";
@@ -27,7 +27,7 @@ export interface Transacted<T> {
 
 /** The end of a run whose reads have changed. `contended` has the keys of its failed checks. */
 interface Conflict {
-  readonly contended: readonly KeyUse[];
+  readonly contended: readonly QueuedKey[];
 }
 
 type TransactionFunction<T> = (transaction: TransactionScope) => T | Promise<T>;
@@ -52,7 +52,7 @@ export class TransactionLoop {
     const { clock, retrier } = this.transactor;
     const { signal } = options;
     const deadline = clock.now() + timeoutOf(options);
-    let contended: readonly KeyUse[] = [];
+    let contended: readonly QueuedKey[] = [];
     return await retrier.loop.run<Transacted<T>>("atomic", deadline, signal, async () => {
       const runOnce = () => this.#runOnce(body, deadline, options);
       const end = await inKeyOrder(this.#turns, contended, { clock, deadline, signal }, runOnce);

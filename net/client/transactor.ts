@@ -18,7 +18,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { CallOptions, GetOptions } from "./client_options.ts";
 import { CommitResult } from "./commit_result.ts";
 import { abortedBy, type ClientErrorCode, type Outcome } from "./errors.ts";
-import { inKeyOrder, type KeyUse } from "./in_key_order.ts";
+import { inKeyOrder, type QueuedKey } from "./in_key_order.ts";
 import { timeoutOf } from "./request_builder.ts";
 import { type Retrier, SHED } from "./retrier.ts";
 
@@ -127,6 +127,6 @@ export class Transactor {
   }
 }
 
-function accessOf({ key, changes }: TransactionPart): KeyUse {
+function accessOf({ key, changes }: TransactionPart): QueuedKey {
   return { key, kind: changes.length > 0 ? "write" : "read" };
 }
