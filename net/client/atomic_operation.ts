@@ -32,30 +32,42 @@ type Commit = (
  * Collects the checks and writes of one transaction. All checks see the keys as they were before the transaction, and
  * the writes of a key run in the order of their calls.
  */
-export class AtomicOperation {
+export interface AtomicOperation {
+  /** Commit only if each key is unchanged since the call that returned its `context`, or is absent if that is null. */
+  check(...checks: AtomicCheck[]): this;
+  /** Overwrite a key, and replace its expiry. */
+  set(key: Bytes, value: Value, options?: AtomicSetOptions): this;
+  /** Delete a key. */
+  delete(key: Bytes): this;
+  /** Add a finite number to a key. A missing key counts as 0. If the key holds no number, the commit fails. */
+  increment(key: Bytes, amount?: number, options?: AtomicIncrementOptions): this;
+  /**
+   * Make all writes if all checks pass, and otherwise none. A failed check is a result, not an error. After an error
+   * that is not `definite`, all writes may have taken effect, once, or none.
+   */
+  commit(options?: CallOptions): Promise<CommitResult>;
+}
+
+export class AtomicBuilder implements AtomicOperation {
   readonly #checks: PlannedCheck[] = [];
   readonly #writes: PlannedChange[] = [];
   readonly #commit: Commit;
 
-  /** @ignore */
   constructor(commit: Commit) {
     this.#commit = commit;
   }
 
-  /** Commit only if each key is unchanged since the call that returned its `context`, or is absent if that is null. */
   check(...checks: AtomicCheck[]): this {
     const planned = checks.map(readCheck);
     for (const check of planned) this.#checks.push(check);
     return this;
   }
 
-  /** Overwrite a key, and replace its expiry. */
   set(key: Bytes, value: Value, options: AtomicSetOptions = {}): this {
     this.#writes.push(planSet(key, value, options));
     return this;
   }
 
-  /** Delete a key. */
   delete(key: Bytes): this {
     // A context that was silently ignored would delete a value that the caller has not seen.
     if (arguments[1] !== undefined) refuse("delete has no options here; pass a context to check instead");
@@ -63,17 +75,12 @@ export class AtomicOperation {
     return this;
   }
 
-  /** Add a finite number to a key. A missing key counts as 0. If the key holds no number, the commit fails. */
   increment(key: Bytes, amount: number = 1, options: AtomicIncrementOptions = {}): this {
     const { ttlMs } = readOptions("a transaction's increment", options);
     this.#writes.push({ key: storedKeyOf(toBytes(key)), change: incrementOf(amount, ttlMs) });
     return this;
   }
 
-  /**
-   * Make all writes if all checks pass, and otherwise none. A failed check is a result, not an error. After an error
-   * that is not `definite`, all writes may have taken effect, once, or none.
-   */
   commit(options: CallOptions = {}): Promise<CommitResult> {
     return this.#commit([...this.#checks], [...this.#writes], options);
   }

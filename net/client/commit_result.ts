@@ -6,15 +6,33 @@ import { COMMIT_ADVICE, refuseDenoKvFields } from "./deno_kv_fields.ts";
 import { parseSum } from "./increments.ts";
 
 /** The result of a transaction's `commit`. */
-export class CommitResult {
+export interface CommitResult {
   /** True if all checks have passed and all writes were made. If false, nothing was written. */
   readonly isCommitted: boolean;
   /** The positions of the checks that have failed, counted from 0 in the order in which they were added. */
   readonly failedChecks: readonly number[];
+  /**
+   * The context of a key that the transaction has written, for the next `check` or `compareAndSet` of that key.
+   *
+   * @throws {TypeError} if the transaction has not written the key
+   */
+  contextOf(key: Bytes): Uint8Array;
+  /**
+   * The new value of a key whose last write in the transaction was an increment.
+   *
+   * @throws {TypeError} for any other key
+   * @throws {DenamoError} `inexact-sum` if a JavaScript number cannot hold the sum exactly
+   */
+  sumOf(key: Bytes): number;
+}
+
+export class CommitReport implements CommitResult {
+  readonly isCommitted: boolean;
+  readonly failedChecks: readonly number[];
   /** The last write of each key. */
   readonly #written = new Map<string, { readonly context: Uint8Array; readonly sum: string | null }>();
 
-  /** @ignore `reports` has one entry for each write, or none if a check has failed. */
+  /** `reports` has one entry for each write, or none if a check has failed. */
   constructor(
     failedChecks: readonly number[],
     writes: readonly PlannedChange[],
@@ -28,21 +46,10 @@ export class CommitResult {
     }
   }
 
-  /**
-   * The context of a key that the transaction has written, for the next `check` or `compareAndSet` of that key.
-   *
-   * @throws {TypeError} if the transaction has not written the key
-   */
   contextOf(key: Bytes): Uint8Array {
     return this.#find(key).context;
   }
 
-  /**
-   * The new value of a key whose last write in the transaction was an increment.
-   *
-   * @throws {TypeError} for any other key
-   * @throws {DenamoError} `inexact-sum` if a JavaScript number cannot hold the sum exactly
-   */
   sumOf(key: Bytes): number {
     const { sum } = this.#find(key);
     if (sum === null) throw new TypeError(`the transaction's last write of ${quote(key)} was no increment`);
@@ -57,7 +64,7 @@ export class CommitResult {
   }
 }
 
-refuseDenoKvFields(CommitResult.prototype, COMMIT_ADVICE);
+refuseDenoKvFields(CommitReport.prototype, COMMIT_ADVICE);
 
 function quote(key: Bytes): string {
   return JSON.stringify(toKeyText(toBytes(key)));

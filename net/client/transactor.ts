@@ -16,7 +16,7 @@ import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { KeyQueue } from "../../storage/util/key_queue.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import type { CallOptions, GetOptions } from "./client_options.ts";
-import { CommitResult } from "./commit_result.ts";
+import { CommitReport, type CommitResult } from "./commit_result.ts";
 import { abortedBy, type ClientErrorCode, type Outcome } from "./errors.ts";
 import { inKeyOrder, type QueuedKey } from "./in_key_order.ts";
 import { timeoutOf } from "./request_builder.ts";
@@ -66,7 +66,7 @@ export class Transactor {
     if (outcome === "aborted") return abortedBy(signal!);
     if (outcome === "late") return definiteFailure("timeout", "earlier calls on these keys took too long");
     if (outcome.ok) {
-      const result = new CommitResult(plan.findFailedChecks(outcome), writes, plan.reportWrites(outcome));
+      const result = new CommitReport(plan.findFailedChecks(outcome), writes, plan.reportWrites(outcome));
       return { ok: true, result };
     }
     const isBadIncrement = outcome.code === "not-a-number" || outcome.code === "overflow";
