@@ -26,7 +26,7 @@ import {
 import { formattedJson, HttpError, refusal, shownFailure } from "./http_message.ts";
 import { JSON_BYTES, readJson } from "./node_routes.ts";
 import { type Route, route } from "./route.ts";
-import { describeAnswer, describeJson, MAX_OPERATIONS } from "./openapi.ts";
+import { describeJson, MAX_OPERATIONS } from "./openapi.ts";
 import { sizeOfOutcome } from "../../actors/kv/kv_request.ts";
 import { type GetSuccess, STALE } from "../../actors/messages/coordinator_protocol.ts";
 import { parseContext, writePlain } from "./contexts.ts";
@@ -36,6 +36,12 @@ import { type ConvertingCall, formatWithinBudget } from "./conversion.ts";
 const AT_ONCE = 16;
 /** The maximum total size of the values in one answer. Reads beyond this limit fail as `too-much-memory`. */
 const ANSWER_BYTES = 4 * LIMITS.valueBytes;
+
+/**
+ * The status of a batch in which a write has failed. A retry would repeat the writes that succeeded, so it must not be
+ * a status after which clients or proxies resend a request, such as 5xx, 408, 409, 413 or 429.
+ */
+const WRITE_FAILED = 422;
 
 const shownText = optional(text(JSON_BYTES));
 
@@ -68,15 +74,27 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
     summary: "Read, write and delete many keys",
     description:
       "This is not a transaction: some operations may fail while others succeed. Operations on the same key " +
-      "run in order, and all others run concurrently. The response has one result for each operation.",
+      "run in order, and all others run concurrently. The response has one result for each operation. If a write " +
+      `or a delete has failed, the status is ${WRITE_FAILED}.`,
     query: { ...READ_OPTIONS, ...WRITE_OPTIONS },
     headers: TRACE_HEADER,
     body: { description: "The operations.", content: describeJson("Operations") },
-    answers: describeAnswer("Results"),
+    answers: {
+      200: {
+        description: "All writes and deletes have succeeded. A read may have failed.",
+        content: describeJson("Results"),
+      },
+      [WRITE_FAILED]: {
+        description:
+          "A write or a delete has failed. The other operations have run, so do not resend the whole batch.",
+        content: describeJson("Results"),
+      },
+    },
     async answer({ request, scheduler, user, query: { r, w, ...both } }) {
       const operations = await readJson({ request, scheduler }, parseOperations);
       const common = parseRequestOptions(both);
       let answerBytes = 0;
+      let writtenCount = 0;
       const make = async (
         { op, key, value, options, seen }: BatchOperation,
       ): Promise<object | Uint8Array> => {
@@ -90,6 +108,7 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
             seen,
           );
           if (!outcome.ok) return shownFailure(outcome);
+          writtenCount++;
           return { context: outcome.context, sloppy: outcome.sloppy };
         }
         if (answerBytes <= ANSWER_BYTES) {
@@ -108,7 +127,9 @@ export function batchRoute(kv: Pick<Kv, "ask">): Route {
           `the values in this response total more than ${ANSWER_BYTES} bytes: read this key with another request`;
         return shownFailure({ code: "too-much-memory", message, definite: true });
       };
-      return formattedJson(await formatResults(operations, make));
+      const results = await formatResults(operations, make);
+      const writes = operations.filter(({ op }) => op !== "get");
+      return formattedJson(results, writtenCount === writes.length ? 200 : WRITE_FAILED);
     },
   });
 }

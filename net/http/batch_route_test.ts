@@ -40,6 +40,29 @@ Deno.test("a batch has one result for each operation, and operations on one key 
   ) assertMatch((await run(wrong)).error.message, problem);
 });
 
+Deno.test("a batch in which a write or a delete fails has the status 422, and the results of all operations", async () => {
+  const send = sender([batchRoute(new FakeStore())]);
+  const isStale = (key?: Uint8Array) => key?.at(-1) === "s".charCodeAt(0);
+  for (
+    const [second, status, code] of [
+      [{ op: "delete", key: "b" }, 200, undefined],
+      [{ op: "get", key: "" }, 200, "bad-request"],
+      [{ op: "put", key: "b", value: "1", context: "ff" }, 422, "bad-context"],
+      [{ op: "delete", key: "" }, 422, "bad-request"],
+      [{ op: "put", key: "s", value: "1" }, 422, "held-up"],
+    ] as const
+  ) {
+    const body = JSON.stringify([{ op: "put", key: "a", value: "1" }, second]);
+    const answer = await send("POST", "/v1/batch", { body, isStale });
+    const codes = JSON.parse(answer.text).map(({ error }: { error?: { code: string } }) => error?.code);
+    assertEquals([answer.status, codes, answer.headers["retry-after"]], [
+      status,
+      [undefined, code],
+      undefined,
+    ]);
+  }
+});
+
 Deno.test("a batch that turns stale tells which of its operations have run", async () => {
   const send = sender([batchRoute(new FakeStore())]);
   const body = JSON.stringify(["1", "2"].map((value) => ({ op: "put", key: "a", value })));
