@@ -41,6 +41,7 @@ import { NO_MEMORY } from "../../actors/calls/large_calls.ts";
 import type { Staleness } from "../../actors/kv/staleness.ts";
 import { BufferedInput } from "./buffered_input.ts";
 import { ParserFeed } from "./parser_feed.ts";
+import { checkTarget, RequestLine, TARGET_TOO_LONG } from "./request_target.ts";
 
 /** With this many unanswered requests, a connection reads no further ones until it has sent an answer. */
 const MAX_WAITING = 32;
@@ -98,6 +99,7 @@ export class HttpConnection {
   /** Null if the client need not log in. */
   readonly #loginGuard: LoginGuard | null;
   readonly #feed: ParserFeed;
+  readonly #requestLine = new RequestLine();
   /** The newest request that was accepted. Only its body can be incomplete. */
   #newest: IncomingMessage | null = null;
   /** The error that ends the connection, once the complete requests before it are answered. */
@@ -120,10 +122,7 @@ export class HttpConnection {
     const isTrusted = this.#client.isLocal && !port.node.hasUsers;
     this.#loginGuard = isTrusted ? null : new LoginGuard(socket, (error) => this.onBadRequest(error));
     this.#feed = new ParserFeed(socket, {
-      take: (bytes) => {
-        const count = Math.min(bytes.length, this.#sliceBytes(bytes));
-        return count === 0 ? 0 : this.#loginGuard?.allow(count) ?? count;
-      },
+      take: (bytes) => this.#take(bytes),
       isDiscarding: () => this.#isDiscarding(),
     });
     socket.once("end", () => {
@@ -147,6 +146,14 @@ export class HttpConnection {
   }
 
   // --- the input --------------------------------------------------------------------------------------------
+
+  #take(bytes: Buffer): number {
+    const wantedBytes = Math.min(bytes.length, this.#sliceBytes(bytes));
+    if (wantedBytes === 0) return 0;
+    const count = this.#loginGuard?.allow(wantedBytes) ?? wantedBytes;
+    if (this.#newest?.complete !== false) this.#requestLine.add(bytes, count);
+    return count;
+  }
 
   /** Returns how many bytes the parser may get at once: a body, or the bytes up to the end of a request's headers. */
   #sliceBytes(bytes: Buffer): number {
@@ -175,8 +182,9 @@ export class HttpConnection {
     const { socket, port: { pool, stalls, node } } = this;
     if (this.#phase === "ending") return;
     this.#loginGuard?.onRequest();
-    const ambiguity = findFramingAmbiguity(request);
-    if (ambiguity !== null) this.#phase = "ending";
+    this.#requestLine.reset();
+    const rejection = checkHead(request);
+    if (rejection !== null) this.#phase = "ending";
     const isFirst = this.#waiting.size === 0;
     const buffered = new BufferedInput(pool, request, isFirst);
     // End the connection if there is no memory for a pipelined request, because more of them would pile up behind it.
@@ -186,11 +194,8 @@ export class HttpConnection {
     const arrival = { request, response, arrivedAt: stalls.tick(), mustContinue, buffered };
     const onTurn = async () => {
       if (socket.writable && !this.#loginGuard?.isAnswered) {
-        if (ambiguity === null) await this.#serve(arrival);
-        else {writeAnswer(
-            response,
-            failed(definiteFailure("bad-request", ambiguity), { connection: "close" }),
-          );}
+        if (rejection === null) await this.#serve(arrival);
+        else writeAnswer(response, rejection);
       }
       await discardBody(request);
       this.#waiting.delete(response);
@@ -335,8 +340,9 @@ export class HttpConnection {
   onBadRequest({ code, message }: Error & { readonly code?: string }): void {
     const isLate = code === "ERR_HTTP_REQUEST_TIMEOUT";
     const why = isLate ? "the request took too long" : `this is not a valid HTTP request: ${message}`;
-    if (this.socket.writable) this.#refuse(plain(`${why}\n`, isLate ? 408 : 400));
-    else this.socket.destroy();
+    if (!this.socket.writable) this.socket.destroy();
+    else if (this.#requestLine.isTooLong) this.#refuse(TARGET_TOO_LONG);
+    else this.#refuse(plain(`${why}\n`, isLate ? 408 : 400));
   }
 
   /** Accepts no more input, and ends the connection with an error for the request that is arriving. */
@@ -356,4 +362,11 @@ export class HttpConnection {
     if (first?.headersSent) this.socket.destroy();
     else endWithAnswer(this.socket, this.#refusal);
   }
+}
+
+/** Returns the error for a request whose headers must end the connection; null if the request can be served. */
+function checkHead(request: IncomingMessage): HttpAnswer | null {
+  const ambiguity = findFramingAmbiguity(request);
+  if (ambiguity === null) return checkTarget(request);
+  return failed(definiteFailure("bad-request", ambiguity), { connection: "close" });
 }

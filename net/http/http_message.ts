@@ -9,7 +9,7 @@ import type { MemoryReservation } from "../../actors/runtime/memory_budget.ts";
 /** A request. Its body is read only when the route asks for it. */
 export interface HttpRequest extends KvClient {
   readonly method: string;
-  /** The path and the query, as the client has sent them. */
+  /** The path and the query, as the client has sent them. The scheme and host of an absolute URL are removed. */
   readonly target: string;
   /** The headers. Their names are in lower case. */
   readonly headers: Readonly<Record<string, string | undefined>>;
@@ -72,6 +72,7 @@ export const STATUSES: Readonly<Record<string, number>> = {
   "too-large": 413,
   "too-much-memory": 413,
   "too-much-work": 413,
+  "target-too-long": 414,
   "unsupported": 415,
   "bad-range": 416,
   "too-many-siblings": 409,

@@ -25,7 +25,7 @@ import { ConnectionPool, type PooledConnection } from "./connection_pool.ts";
 import { type BugCounter, reportBug } from "../../actors/calls/bugs.ts";
 import { HANG_UP_MS } from "../../actors/calls/timeouts.ts";
 import { once } from "node:events";
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { createServer, IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { createServer as createSecureServer, type Server as SecureServer } from "node:https";
 import type { Timer } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -38,6 +38,7 @@ import {
   closeOnInvalidTls,
   deferConnections,
   tlsSocketOver,
+  withoutUpgrades,
 } from "../sockets/deno_internals.ts";
 import { asNetworkError } from "../../storage/env/real/system_calls.ts";
 import { cannotListen } from "../native/listener.ts";
@@ -131,6 +132,7 @@ export class HttpPort {
     this.#certificates = listCertificates(options);
     this.publicUrl = options.url === undefined ? null : readPublicUrl(options.url);
     const limits = {
+      IncomingMessage: withoutUpgrades(new IncomingMessage(null!)),
       headersTimeout: headersMs,
       requestTimeout: requestMs,
       keepAliveTimeout: 0, // a second timeout would make `node:http` create two timers for each request

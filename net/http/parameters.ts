@@ -10,6 +10,10 @@ import { didYouMean } from "../../storage/util/suggest.ts";
 import { refusal } from "./http_message.ts";
 import type { JsonSchema } from "./openapi.ts";
 
+/** Says why {@link percentDecode} has failed. */
+export const NOT_ENCODED =
+  "not percent-encoded; write % as %25, and each byte outside ASCII as % and two hex digits";
+
 export interface Parameter<T> {
   readonly description: string;
   /** The allowed values, for the OpenAPI document. */
@@ -83,7 +87,8 @@ export function readQuery<P extends Parameters>(query: string, known: P): Values
     }
     if (Object.hasOwn(values, name!)) throw refusal("bad-request", `the parameter ${name} is given twice`);
     const decoded = percentDecode(encoded!.replaceAll("+", " "));
-    const value = decoded === null ? undefined : parameter.read(decoded);
+    if (decoded === null) throw refusal("bad-request", `${name} = ${encoded}: ${NOT_ENCODED}`);
+    const value = parameter.read(decoded);
     if (value === undefined) {
       throw refusal("bad-request", `${name} = ${encoded}: expected ${parameter.expected}`);
     }
@@ -98,12 +103,14 @@ export function readQuery<P extends Parameters>(query: string, known: P): Values
 }
 
 /**
- * Split the target of a request into path and query. A proxy may send a whole URL: its scheme and host are left out. A
- * key may also be given as `/v1/keys/?key=KEY`, because browsers remove the keys `.` and `..` from a path.
+ * Split the target of a request into path and query. A key may also be given as `/v1/keys/?key=KEY`,
+ * because browsers remove the keys `.` and `..` from a path.
  */
 export function splitTarget(target: string): { readonly path: string; readonly query: string } {
-  const local = target.replace(/^https?:\/\/[^/?]*/i, "")
-    .replace(/^([^?]*\/)\?key=([^&]*)&?/, (_, path, key) => `${path}${key.replaceAll("+", "%20")}?`);
+  const local = target.replace(
+    /^([^?]*\/)\?key=([^&]*)&?/,
+    (_, path, key) => `${path}${key.replaceAll("+", "%20")}?`,
+  );
   const at = local.indexOf("?");
   return at < 0 ? { path: local, query: "" } : { path: local.slice(0, at), query: local.slice(at + 1) };
 }

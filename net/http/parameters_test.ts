@@ -24,7 +24,9 @@ Deno.test("the query of an HTTP request is read, and the error for a wrong param
       ["node=x", "node = x: expected n and a digit"],
       ["node=n1&r=0", "r = 0: expected a whole number from 1 to 16"],
       ["node=n1&r=1e0", "r = 1e0: expected"],
-      ["node=n1&r=%zz", "r = %zz: expected"],
+      ["node=n1&r=%zz", "r = %zz: not percent-encoded"],
+      ["node=n1&prefix=100%:", "prefix = 100%:: not percent-encoded; write % as %25"],
+      ["node=n1&prefix=\xfc", "not percent-encoded; write % as %25, and each byte outside ASCII as"],
       ["node=n1&strict", "strict = : expected true or false"],
       ["node=n1&strict=constructor", "strict = constructor: expected true or false"],
       ["node=n1&prefix=abcd", "prefix = abcd: expected at most 3 bytes"],
@@ -38,7 +40,6 @@ Deno.test("the query of an HTTP request is read, and the error for a wrong param
 Deno.test("the target of an HTTP request is split at the first question mark, and the path is not decoded", () => {
   assertEquals(splitTarget("/v1/keys/a%2Fb/../c?x=%3F?"), { path: "/v1/keys/a%2Fb/../c", query: "x=%3F?" });
   assertEquals(splitTarget("/"), { path: "/", query: "" });
-  assertEquals(splitTarget("http://proxy:8080/a?b"), { path: "/a", query: "b" });
   assertEquals(splitTarget("/v1/keys/?key=..&r=2"), { path: "/v1/keys/..", query: "r=2" });
   assertEquals(splitTarget("/v1/keys/?key=a+%2F"), { path: "/v1/keys/a%20%2F", query: "" });
 });

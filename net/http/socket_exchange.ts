@@ -2,9 +2,13 @@ import { type IncomingMessage, type ServerResponse, STATUS_CODES } from "node:ht
 import { ByteWriter } from "../../storage/util/byte_writer.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { isLoopback } from "../../storage/env/address.ts";
+import { RealClock } from "../../storage/env/real/clock.ts";
 import { type BeginStream, type HttpAnswer, HttpError, type HttpRequest, refusal } from "./http_message.ts";
 import { memoryFailure } from "../../actors/calls/large_calls.ts";
 import type { MemoryAccount, MemoryReservation } from "../../actors/runtime/memory_budget.ts";
+import { resolveTarget } from "./request_target.ts";
+
+const clock = new RealClock();
 
 /** The most headers that a request may have. */
 export const MAX_HEADERS = 256;
@@ -59,7 +63,8 @@ export function endWithAnswer(
   socket: IncomingMessage["socket"],
   { status, headers, body = "" }: HttpAnswer,
 ): void {
-  const lines = Object.entries({ "Connection": "close", ...headers, "content-length": body.length })
+  const date = new Date(clock.wall()).toUTCString();
+  const lines = Object.entries({ connection: "close", date, ...headers, "content-length": body.length })
     .map(([name, value]) => `${name}: ${value}\r\n`);
   socket.end(`HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${lines.join("")}\r\n${body}`);
 }
@@ -83,11 +88,12 @@ export function createRequest(
   hold: HttpRequest["hold"],
   onRead: () => void,
 ): HttpRequest {
-  const { method = "", url = "", headers } = message;
+  const { method = "" } = message;
+  const { target, headers } = resolveTarget(message);
   return {
     ...client,
     method,
-    target: url,
+    target,
     headers: headers as HttpRequest["headers"],
     hold,
     async body(name, maxBytes) {

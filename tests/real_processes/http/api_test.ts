@@ -353,7 +353,7 @@ Deno.test("FAULTS 14: a request whose headers or body come too slowly is answere
   for (const slow of ["", headers, `${headers}Content-Length: 9\r\n\r\nabc`]) {
     assertMatch(
       await exchange(connectWithTls(http.port), slow),
-      /^HTTP\/1\.1 408 Request Timeout\r\nConnection: close/,
+      /^HTTP\/1\.1 408 Request Timeout\r\nconnection: close/,
     );
   }
   const good = await exchange(
@@ -656,6 +656,7 @@ Deno.test("HTTP: the OpenAPI document is valid, and all answers have the shapes 
   await ask("GET", "/v1/keys/{key}", "/v1/keys/b");
   await ask("GET", "/v1/keys/{key}", "/v1/keys/b?r=9");
   await ask("POST", "/v1/batch", "/v1/batch", '[{"op":"get","key":"a"},{"op":"get","key":""}]');
+  await ask("POST", "/v1/batch", "/v1/batch", '[{"op":"delete","key":""}]');
   await ask("POST", "/v1/increment/{key}", "/v1/increment/a");
   await ask("POST", "/v1/increment/{key}", "/v1/increment/{t}");
   await ask("GET", "/v1/list", "/v1/list?prefix={t}");

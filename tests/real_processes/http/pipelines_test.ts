@@ -4,6 +4,7 @@
  */
 
 import { once } from "node:events";
+import { setImmediate } from "node:timers";
 import { connect, type Socket } from "node:net";
 import { connect as connectWithTls } from "node:tls";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
@@ -13,11 +14,16 @@ import { type Answerer, HttpPort } from "../../../net/http/http_port.ts";
 import { idleNode } from "../../../net/http/testing/idle_node.ts";
 import { Node } from "../../../net/server/node.ts";
 import { RealClock } from "../../../storage/env/real/clock.ts";
+import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { freePorts, Scratch, sleep, until } from "../helpers/harness.ts";
 
 const MIB = 1024 * 1024;
+/** How often the tests of races run. The environment variable `RACE_RUNS` raises it. */
+const RACE_RUNS = Number(Deno.env.get("RACE_RUNS") ?? 6);
+/** The headers with which a client offers to switch to HTTP/2. */
+const UPGRADE = "Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n";
 const authority = await newAuthority();
 const certified = await signedBy(authority, ["127.0.0.1"], 1);
 
@@ -107,6 +113,88 @@ for (const [usesTls, hasUsers] of [[false, false], [false, true], [true, true]] 
     assertEquals(await port.dial().finish(post("/cut", "abc").slice(0, -1)), [400]);
     await until("closed connections", () => port.http.pool.count() === 0);
     await until("released memory", () => port.memory.status().usedBytes === 0);
+  });
+
+  Deno.test(`${kind}: requests behind one with Upgrade get their own answers, wherever the input is split`, async () => {
+    using port = await openPort();
+    const upgrading = (request: string) => request.replace("Host:", `${UPGRADE}Host:`);
+    const requests = pathsUpTo(61).map((path, at) => {
+      const request = post(path, at % 2 === 0 ? "" : post("/body"));
+      return at % 5 < 2 ? upgrading(request) : request;
+    });
+    const chunked = "POST /61 HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
+    const pipeline = [...requests, upgrading(chunked)].join("");
+    for (let run = 0; run < RACE_RUNS; run++) {
+      const random = new SimulatedRandom(`${run}`);
+      const client = port.dial();
+      client.socket.setNoDelay();
+      const maxBytes = [pipeline.length, 1_500, 150][run % 3]!;
+      for (let at = 0; at < pipeline.length;) {
+        const part = pipeline.slice(at, at + 1 + random.integer(maxBytes));
+        await new Promise((resolve) => client.socket.write(part, () => setImmediate(resolve)));
+        at += part.length;
+      }
+      await client.finish(post("/62"));
+      assertEquals(client.received.match(/(?<=<)\/\w+/g), pathsUpTo(63), `run ${run}`);
+      assertEquals(port.paths.splice(0), pathsUpTo(63), `run ${run}`);
+    }
+  });
+
+  Deno.test(`${kind}: CONNECT is refused after the answers to earlier requests, and nothing behind it runs`, async () => {
+    using port = await openPort();
+    for (let run = 0; run < RACE_RUNS; run++) {
+      const count = run % 40;
+      const length = run % 2 === 0 ? "" : "Content-Length: 5\r\n";
+      const tunnel = `CONNECT localhost:1 HTTP/1.1\r\nHost: localhost:1\r\n${length}\r\n`;
+      const client = port.dial();
+      client.socket.write(pipelineOf(count) + tunnel + post("/behind"));
+      assertEquals(await client.statuses(), [...Array(count).fill(200), 400]);
+      assertEquals(port.paths.splice(0), pathsUpTo(count));
+    }
+    await until("closed connections", () => port.http.pool.count() === 0);
+  });
+
+  Deno.test(`${kind}: a long target gets 414, an invalid host 400, and every response has a date`, async () => {
+    using port = await openPort();
+    const get = (target: string, host = "a", more = "") =>
+      `GET ${target} HTTP/1.1\r\nHost: ${host}\r\n${more}\r\n`;
+    const validHosts = ["[::1]:80", "[fe80::1%25eth0]", "my_node.example.:8080", "10.0.0.1", ""];
+    const cases: (readonly [string, number])[] = [
+      [get(`/${"k".repeat(15_000)}`), 200],
+      [get(`/${"k".repeat(20_000)}`), 414],
+      [get(`/?${"k".repeat(200_000)}`), 414],
+      [get("/", "a", `Cookie: ${"c".repeat(200_000)}\r\n`), 400],
+      ["no request\r\n\r\n", 400],
+      ...validHosts.map((host) => [get("/", host), 200] as const),
+      ...["a b", "a/b", "ann@a", "a:b", "[::1", "a:1:2"].map((host) => [get("/", host), 400] as const),
+      ...["http://ann@a/", "http:///"].map((target) => [get(target), 400] as const),
+    ];
+    for (const [request, status] of cases) {
+      const client = port.dial();
+      client.socket.write(status === 200 ? request.replace("Host:", "Connection: close\r\nHost:") : request);
+      assertEquals(await client.statuses(), [status], request.slice(0, 50));
+      assertMatch(client.received, /\r\ndate: \w{3}, \d\d \w{3} \d{4} [\d:]{8} GMT\r\n/i);
+    }
+    const reused = port.dial();
+    reused.socket.write(post("/first", "b".repeat(20_000)));
+    await until("the first answer", () => reused.received.includes("</first>"));
+    assertEquals(await reused.finish(get(`/${"k".repeat(200_000)}`)), [200, 414]);
+  });
+
+  Deno.test(`${kind}: the host of an absolute target replaces the Host header`, async () => {
+    using port = await openPort(({ headers, target }) => ({
+      status: 200,
+      body: `<${headers.host} ${target}>`,
+    }));
+    const client = port.dial();
+    await client.finish(
+      ["http://other:81/a?b", "HTTPS://other?b", "/http://other/"].map((url) => post(url)).join(""),
+    );
+    assertEquals(client.received.match(/<.*?>/g), [
+      "<other:81 /a?b>",
+      "<other /?b>",
+      "<localhost /http://other/>",
+    ]);
   });
 
   Deno.test(`${kind}: input after an invalid request never reaches the parser of another connection`, async () => {
