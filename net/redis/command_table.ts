@@ -25,7 +25,7 @@ import { checkCount, SERVER } from "./server_commands.ts";
 import { BETWEEN_DATABASES } from "./several_keys.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "./datatypes/reply.ts";
-import { REFUSALS } from "./refused_commands.ts";
+import { NO_CONFIG_SET, NO_NOTIFICATIONS, REFUSALS } from "./refused_commands.ts";
 import type { ControlClient } from "./control_client.ts";
 
 const SUBCOMMANDS: Commands = {
@@ -88,6 +88,7 @@ export function findCommand(words: readonly Uint8Array[]): CommandCall | ReplyEr
   let parameters = words.slice(1);
   if (command.subcommands !== undefined && words.length > 1) {
     const inner = word(words[1]);
+    if (name === "config" && inner === "set") return refuseConfigSet(words);
     if (!Object.hasOwn(command.subcommands, inner)) return unknownSubcommand(name, words[1]!);
     command = command.subcommands[inner]!;
     title = `${name}|${inner}`;
@@ -96,6 +97,11 @@ export function findCommand(words: readonly Uint8Array[]): CommandCall | ReplyEr
   return fitsArity(command, words)
     ? { command, words, parameters, keys: keysOf(command, words) }
     : wrongArity(title);
+}
+
+/** Libraries send CONFIG SET to turn keyspace notifications on, so the error for that setting names the real cause. */
+function refuseConfigSet(words: readonly Uint8Array[]): ReplyError {
+  return new ReplyError(word(words[2]) === "notify-keyspace-events" ? NO_NOTIFICATIONS : NO_CONFIG_SET);
 }
 
 function unknown([name, ...rest]: readonly Uint8Array[]): ReplyError {

@@ -1,5 +1,5 @@
 import { decodeLatin1, encodeUtf8 } from "../../storage/util/bytes.ts";
-import { assert, assertEquals } from "../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import { ReplyError } from "./datatypes/reply.ts";
 import { MISSING_COMMANDS, REFUSALS } from "./refused_commands.ts";
 import { COMMANDS, findCommand } from "./command_table.ts";
@@ -37,4 +37,13 @@ Deno.test("names that every JavaScript object has, such as `constructor`, are no
 
 Deno.test("the reply to COMMAND counts with its objects, because a transaction may keep thousands of them", () => {
   assert(replyBytesOf(COMMANDS.command!.run(null!, [])) > 1_024 * Object.keys(COMMANDS).length);
+});
+
+Deno.test("CONFIG SET is refused with its cause, which for notify-keyspace-events is the missing notifications", () => {
+  const refusalOf = (command: string) => `${findCommand(words(command))}`;
+  assertMatch(
+    refusalOf("CONFIG SET notify-keyspace-events Ex"),
+    /ERR keyspace notifications are not supported/,
+  );
+  assertMatch(refusalOf("config set maxmemory 1"), /ERR CONFIG SET is not supported: .*configuration file/);
 });

@@ -12,6 +12,7 @@ import { mayDo, type Role } from "../../actors/admin_rules/users.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { replyBytesOf } from "./gather.ts";
+import { NO_NOTIFICATIONS } from "./refused_commands.ts";
 import { type CommandCall, type Commands, container, keyless, type RedisCommand } from "./resp_command.ts";
 import { isSentinelEvent } from "./sentinel_events.ts";
 import type { ControlClient } from "./control_client.ts";
@@ -72,10 +73,7 @@ const NOTIFICATION_PATTERNS = /^\**(__key(space|event)@|__key(space|event)?[*?[]
  */
 function refuseNotifications(kind: SubscriptionKind, name: Uint8Array): void {
   if (!(kind === "pattern" ? NOTIFICATION_PATTERNS : NOTIFICATIONS).test(decodeLatin1(name))) return;
-  throw new ReplyError(
-    "ERR keyspace notifications are not supported: no message would ever arrive. Poll the keys, or have their " +
-      "writers announce changes with PUBLISH",
-  );
+  throw new ReplyError(NO_NOTIFICATIONS);
 }
 
 function publishing(isSharded: boolean, summary: string): RedisCommand<ControlClient> {
