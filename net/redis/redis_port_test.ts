@@ -284,7 +284,7 @@ Deno.test("if the other nodes pause for longer, changes fail before the pause en
     await cluster.sleep(2_000);
     assert(replies.some((reply) => reply.startsWith("-CLUSTERDOWN")));
     for (const [i, sum] of (await client.pipeline(keys.map((key) => `INCR ${key}`))).entries()) {
-      assertMatch(replies[i]!, /^-CLUSTERDOWN|^-TIMEOUT .* may have taken effect/);
+      assertMatch(replies[i]!, /^-CLUSTERDOWN|^-ERR .*needs a majority|^-TIMEOUT .* may have taken effect/);
       assert(sum === 1 || sum === 2 && replies[i]!.startsWith("-TIMEOUT"), `${replies[i]}, and then ${sum}`);
     }
   }, { ordered: false });

@@ -19,6 +19,7 @@ import { checkPairs } from "./datatypes/string_commands.ts";
 import { gather, MAX_KEYS, replyBytesOf } from "./gather.ts";
 import type { CommandCall } from "./resp_command.ts";
 import { forEachInSlices, scheduleCommand } from "./scheduling.ts";
+import { withoutRetry } from "./retry_errors.ts";
 import { invitesRetry, RequestFailed, takeMemory } from "./store.ts";
 import { fragmentKeysOf, joinReplies, type KeyStep, type PlanPart, split } from "./transaction_plan.ts";
 import type { WatchedVersion } from "./watched_key.ts";
@@ -29,10 +30,6 @@ export const ALREADY_SENT = new EncodedReply(new Uint8Array(0));
 const HAS_FAILED = "another command of the transaction has failed";
 const NOT_RUN = new ReplyError(`ERR not run, because ${HAS_FAILED}`);
 const PARTLY_RUN = new ReplyError(`ERR the command was run for only some of its keys, because ${HAS_FAILED}`);
-/**
- * The error codes after which a Cluster client retries the whole transaction, including steps that already took effect.
- */
-const RETRY_CODE = /^(TRYAGAIN|CLUSTERDOWN) /;
 
 /**
  * A transaction starts streaming its reply after running this long, or immediately if it has more than {@link MAX_KEYS}
@@ -231,10 +228,6 @@ export class Execution {
       ? failure
       : new ReplyError(`${failure.message} (other parts of the transaction have run)`);
   }
-}
-
-function withoutRetry(reply: RedisReply): RedisReply {
-  return reply instanceof ReplyError ? new ReplyError(reply.message.replace(RETRY_CODE, "ERR ")) : reply;
 }
 
 /** Calls `run`, and returns a command error as the reply. @throws {RequestFailed} if a cluster request failed */

@@ -314,7 +314,9 @@ function errors(): string[] {
     "## Additional client error codes",
     table(head, [...meanings.keys()].filter((name) => !ofNodes.has(name)).sort().map(row)),
     "## Redis error replies",
-    "The first word of the reply depends on the code. Every failure that is not definite begins with `TIMEOUT`.",
+    "The first word of the reply depends on the code. Every failure that is not definite begins with `TIMEOUT`. " +
+    "In a pipeline, `CLUSTERDOWN` and `TRYAGAIN` " +
+    "[may become `ERR`](../develop/retries-and-idempotence.md#redis-and-http).",
     table(
       ["first word", "codes"],
       listed(

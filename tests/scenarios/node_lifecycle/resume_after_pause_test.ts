@@ -233,7 +233,7 @@ testWithSubstitutes("planted bug: a node that wakes closes a connection before i
 Deno.test("a node that wakes gives an error for a command that has not run, if a later one has", () =>
   play(async (stage) => {
     const commands = ["INCR k", "INCR k", "INCR j", "INCR k"];
-    assertEquals(await stallPipeline(stage, commands), ["1 -CLUSTERDOWN 1 closed", ["1", "1"]]);
+    assertEquals(await stallPipeline(stage, commands), ["1 -ERR 1 closed", ["1", "1"]]);
   }, { ordered: false }));
 
 Deno.test("a node that wakes begins no command of an ordered pipeline that was still waiting", () =>

@@ -80,9 +80,11 @@ Deno.test("if the backlog stays full, each step fails definitely after 3 s, also
     full.add(0);
     const beganAt = now();
     // The first command runs alone, and the others share the second step.
-    for (const answer of await client.pipeline(times(20, () => "INCR n"))) {
-      assertMatch(`${answer}`, /^-TRYAGAIN/);
-    }
+    const answers = await client.pipeline(times(20, () => "INCR n"));
+    const last = `${answers.pop()}`;
+    assertMatch(last, /^-TRYAGAIN/);
+    // An error invites a retry only if no write follows it.
+    assertEquals(answers, times(19, () => last.replace("TRYAGAIN", "ERR")));
     assertEquals(Math.round((now() - beganAt) / 1_000), 2 * 3);
     full.clear();
     await sleep(5_000);
