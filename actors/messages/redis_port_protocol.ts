@@ -68,12 +68,23 @@ const announcement = record({
 /** What a node's Redis port announces about itself to the Redis ports of other nodes. */
 export type PortAnnouncement = Infer<typeof announcement>;
 
+const clientIdentity = record({
+  host: text(LIMITS.nameBytes),
+  user: nullable(text(LIMITS.nameBytes)),
+  name: text(LIMITS.nameBytes),
+  library: text(LIMITS.nameBytes),
+});
+/** What the connections of one Redis client have in common: its IP address, user, connection name and library. */
+export type ClientIdentity = Infer<typeof clientIdentity>;
+
 export const REDIS_PORT_MESSAGES = {
   /**
    * Record the sender's Redis port, and reply with a description of this node's Redis port
    * (`net/redis/port_directory.ts`).
    */
   announce: { body: announcement, reply: announcement },
+  /** Return how many connections a Redis client has to this node (`net/redis/known_masters.ts`). */
+  countConnections: { body: clientIdentity, reply: record({ count: integer(0) }) },
   /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
   recall: {
     body: record({ cursor: integer(0, Number.MAX_SAFE_INTEGER), user: nullable(text(LIMITS.nameBytes)) }),

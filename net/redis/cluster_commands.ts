@@ -35,6 +35,7 @@ async function findMasters({ server: { ports, slots } }: ControlClient): Promise
 async function findRanges(client: ControlClient): Promise<readonly SlotRange[]> {
   const masters = await findMasters(client);
   if (masters.length === 0) throw new ReplyError(NO_MASTERS);
+  client.knownMapVersion = client.server.slots!.version;
   const ranges: SlotRange[] = [];
   masters.forEach((master, partition, { length }) => {
     const { first, last } = slotsOf(partition, length);

@@ -7,7 +7,11 @@
 import type { NodeId } from "../../actors/dynamo/object/ids.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
 import type { PeerView } from "../../actors/calls/peer_view.ts";
-import type { PortAnnouncement, RedisPortProtocol } from "../../actors/messages/redis_port_protocol.ts";
+import type {
+  ClientIdentity,
+  PortAnnouncement,
+  RedisPortProtocol,
+} from "../../actors/messages/redis_port_protocol.ts";
 import { AskError } from "../../actors/runtime/messages.ts";
 import { formatAddress, parseAddress } from "../../storage/env/address.ts";
 import type { Endpoint } from "../../storage/env/environment.ts";
@@ -97,6 +101,18 @@ export class PortDirectory {
     const timer = this.context.environment.clock.after(WAIT_MS, late.resolve);
     await Promise.race([late.promise, Promise.all(nodes.map((node) => this.#exchange(node)))]);
     timer.cancel();
+  }
+
+  /** Returns how many connections of a client a member has; 0 if the member does not answer. */
+  async countConnections(node: NodeId, client: ClientIdentity): Promise<number> {
+    const member = this.context.ref({ node, actor: "redis_port" });
+    try {
+      const { count } = await member.ask("countConnections", client, { timeoutMs: ANSWER_TIMEOUT_MS });
+      return count;
+    } catch (error) {
+      if (error instanceof AskError) return 0;
+      throw error;
+    }
   }
 
   async #exchange(node: NodeId): Promise<void> {

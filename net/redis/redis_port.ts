@@ -19,6 +19,7 @@ import { BACKPRESSURE } from "../../actors/kv/overload_policy.ts";
 import { Cursors } from "./cursors.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./store.ts";
+import { connectionsOf } from "./known_masters.ts";
 import { MessageRelay } from "./relay.ts";
 import { ScriptCache } from "./script_cache.ts";
 import { type PortAddress, PortDirectory } from "./port_directory.ts";
@@ -68,6 +69,7 @@ export function redisPort(options: RedisPortOptions): NodeActor<RedisPortProtoco
           server.slots?.update();
           return server.ports.announcement();
         },
+        countConnections: (client) => ({ count: connectionsOf(client, server.sessions).length }),
         recall: (query) => ({ after: server.cursors.recall(query) }),
         published: async (batch, from) => ({
           receivers: await server.relay.receive(

@@ -15,7 +15,7 @@
  *
  * Clients merge the key listings (SCAN, KEYS) of all masters, so each master lists only the keys of its own slots. If
  * slots moved between two of these listings, the client would miss keys. So a listing begins only under a stable map,
- * and fails if the map changes.
+ * and fails if the map changes. It is also refused if its client may not know all masters (`known_masters.ts`).
  *
  * A slow member stops leading partitions immediately, but loses its slots only if it stays slow, because each map
  * change makes listings fail and makes clients forget a master. Until then the member forwards commands to the leaders.
@@ -68,12 +68,21 @@ export type Share = ReadonlySet<number>;
 /** For each partition, the Redis port to redirect clients to with MOVED; null if this node serves the partition. */
 export type Redirects = readonly (RedisPort | null)[];
 
+/** A master, and the version of the slot map since which it has had slots without interruption. */
+interface Tenure {
+  readonly master: RedisPort;
+  readonly sinceVersion: number;
+}
+
 export class SlotMap {
   /** The master of each partition. Empty if this node knows no port that can serve. */
   masters: readonly RedisPort[] = [];
   digest = 0;
+  /** Counts the changes of the map on this node. */
+  version = 0;
   share: Share = new Set();
   redirects: Redirects = [];
+  #tenures = new Map<NodeId, Tenure>();
   /** The masters of the last stable map. */
   #stable: readonly RedisPort[] = [];
   /** A serialization of all inputs from which `masters` was derived, to detect when it must be recomputed. */
@@ -139,6 +148,12 @@ export class SlotMap {
     if (share !== this.share) throw new ReplyError(UNSTABLE);
   }
 
+  /** Returns the other masters that have joined or returned since this version of the map. */
+  mastersAddedAfter(version: number): Tenure[] {
+    return [...this.#tenures.values()]
+      .filter(({ master, sinceVersion }) => sinceVersion > version && master.node !== this.options.node);
+  }
+
   #isAgreedFor(durationMs: number): boolean {
     return this.#agreedAt !== null && this.clock.now() - this.#agreedAt >= durationMs;
   }
@@ -182,6 +197,11 @@ export class SlotMap {
     const digest = murmur3(encodeUtf8(masters.map(nameOf).join()));
     if (digest === this.digest) return;
     [this.masters, this.digest, this.#agreedAt] = [masters, digest, null];
+    this.version++;
+    this.#tenures = new Map(masters.map((master) => {
+      const sinceVersion = this.#tenures.get(master.node)?.sinceVersion ?? this.version;
+      return [master.node, { master, sinceVersion }];
+    }));
     this.share = new Set(masters.keys().filter((partition) => masters[partition]!.node === self));
     this.#deriveRedirects();
   }

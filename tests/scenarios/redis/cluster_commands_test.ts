@@ -261,6 +261,43 @@ Deno.test("after a master has returned, listings fail until MOVED has had time t
     assertEquals(await client.ask("DBSIZE"), keys[0].length);
   }));
 
+Deno.test("a client that has missed the return of a master cannot list keys until it is connected to that master", () =>
+  simulated(1, async (connect, cluster) => {
+    await cluster.stop(2);
+    await cluster.sleep(SETTLE_MS);
+    const old = await Promise.all([0, 1].map(connect));
+    assertEquals(await old[0]!.ask(`MSET ${KEYS.join(" 0 ")} 0`), "OK");
+    assertEquals(await scanAll(old), KEYS);
+    await cluster.start(2);
+    await cluster.sleep(SETTLE_MS);
+    const assertRefused = async () => {
+      for (const client of old) {
+        for (const reply of await client.pipeline(["KEYS *", "SCAN 0", "DBSIZE", "KEYS *"])) {
+          assertMatch(`${reply}`, /^-ERR this client may not know the new master node3.*reconnect/);
+        }
+      }
+    };
+    await assertRefused();
+    // Neither a client with another name nor a new client with the same identity vouches for the old one.
+    await (await connect(2)).ask("CLIENT SETNAME other");
+    assertEquals(await scanAll(await Promise.all([0, 1, 2].map(connect))), KEYS);
+    await assertRefused();
+    const third = await connect(2);
+    assertEquals(await scanAll([...old, third]), KEYS);
+  }, { cluster: true }));
+
+Deno.test("a connection that has fetched the map with a returned master can list keys", () =>
+  simulated(1, async (connect, cluster) => {
+    await cluster.stop(2);
+    await cluster.sleep(SETTLE_MS);
+    const client = await connect(0);
+    await cluster.start(2);
+    await cluster.sleep(SETTLE_MS);
+    assertMatch(`${(await client.pipeline(["CLUSTER INFO", "DBSIZE"]))[1]}`, /may not know the new master/);
+    await client.ask("CLUSTER SLOTS");
+    assertEquals(await client.ask("DBSIZE"), 0);
+  }, { cluster: true }));
+
 Deno.test("a listing fails if the map changes while it runs", () =>
   inClusterMode(async ({ cluster, clients: [client] }) => {
     Object.assign(cluster.simulation!.network.faults, { delayMinMs: 80, delayMaxMs: 80 });

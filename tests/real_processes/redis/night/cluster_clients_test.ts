@@ -7,7 +7,7 @@ import { Cluster, Redis } from "ioredis";
 import { createCluster } from "redis";
 import { partitionOf } from "../../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../../storage/util/bytes.ts";
-import { assert, assertEquals } from "../../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { buildJedis, callDriver, canBuildJedis } from "../../helpers/redis_clients/drivers.ts";
 import { Fleet } from "../../helpers/fleet.ts";
 import { isInstalled, Running, runs, Scratch, sleep, until } from "../../helpers/harness.ts";
@@ -47,7 +47,7 @@ for line in sys.stdin:
     try:
         result = methods[name](*words)
     except Exception as error:
-        result = repr(error)
+        result = f"{type(error).__name__}: {error}"
     print(json.dumps(result), flush=True)
 `;
 
@@ -227,5 +227,41 @@ Deno.test("through a kill, a restart and a join, Cluster clients lose nothing, s
       "a published message",
       async () => await io.publish("news", when) === 1 && heard.includes(when),
     );
+  }
+});
+
+Deno.test("a Cluster client that connected while a node was stopped lists all keys, or gets an error", async (t) => {
+  await using fleet = await Fleet.start({
+    nodes: 3,
+    flags: ["--resp-cluster", "true", "--partitions", `${PARTITIONS}`],
+    hasRedis: true,
+  });
+  await using stack = new AsyncDisposableStack();
+  const addresses = fleet.places.map((place) => `127.0.0.1:${fleet.redisPorts[place]!}`);
+  const untilListable = () => until("a stable map", () => askAll(fleet, "KEYS", "none"));
+  await fleet.stop(2);
+  await untilListable();
+  const libraries = Object.entries(await connectAll(stack, addresses.slice(0, 2)));
+  for (const key of KEYS) await libraries[0]![1]!.add(key, "first");
+  for (const [, library] of libraries) await library?.list();
+  await fleet.boot(2);
+  await until(
+    "three masters",
+    async () => (await askAll(fleet, "CLUSTER", "INFO")).every((info) => info.includes("cluster_size:3")),
+  );
+  await untilListable();
+  for (const [name, library] of libraries) {
+    await t.step({
+      name,
+      ignore: library === null,
+      async fn() {
+        for (let attempt = 0; attempt < 3; attempt++) {
+          const listing = await library!.list().catch(String);
+          if (typeof listing === "string") assertMatch(listing, /may not know the new master/);
+          else assertEquals([listing[0].sort(), listing[1].sort(), listing[2]], [KEYS, KEYS, KEYS.length]);
+        }
+        await checkSpread(fleet, library!);
+      },
+    });
   }
 });
