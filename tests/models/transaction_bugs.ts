@@ -1,12 +1,13 @@
-/** Deliberate bugs that the model of transactions must detect. Each replaces a function of the product or the model. */
+/**
+ * Deliberate bugs that the model of transactions must detect. Each replaces a function of the product or the model. The
+ * bugs that need a rare sequence of events are planted in `tests/scenarios/transactions/`.
+ */
 
 import * as finishModule from "../../actors/dynamo/atomic/finish.ts";
 import * as ledgerModule from "../../actors/dynamo/atomic/ledger.ts";
-import * as unseenModule from "../../actors/dynamo/atomic/unseen.ts";
 import type { AtomicOutcome, Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { ChangeBatch } from "../../actors/dynamo/atomic/batch.ts";
 import { saysCommitted } from "../../actors/dynamo/atomic/ledger.ts";
-import * as pruningModule from "../../actors/dynamo/object/pruning.ts";
 import * as attemptModule from "../../actors/dynamo/transaction/attempt.ts";
 import { CoordinatorRun } from "../../actors/dynamo/transaction/coordinator_run.ts";
 import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
@@ -82,17 +83,17 @@ function validateEarly(): void {
 
 // deno-fmt-ignore
 export const TRANSACTION_BUGS: readonly TransactionBug[] = [
-  bug("a read ignores an intent", "calm", 1, () => ignoreIntents(({ kind }) => kind === "read")),
+  bug("a read ignores an intent", "crashes", 2, () => ignoreIntents(({ kind }) => kind === "read")),
   bug("a waiter answers from its first read", "calm", 1, answerFromFirstRead),
   bug("the ledger forgets a commit before all its finishes", "slowFinishes", 1, () =>
     substituteMethod(CoordinatorRun.prototype, "end", (original) => function (this: CoordinatorRun, attempt) {
       original.call(this, attempt);
       this.onFinished(attempt);
     })),
-  bug("validation starts before all prepares have ended", "skew", 1, validateEarly),
-  bug("validation ignores intents", "skew", 1, () =>
+  bug("validation starts before all prepares have ended", "skew", 2, validateEarly),
+  bug("validation ignores intents", "skew", 8, () =>
     ignoreIntents((change) => change.kind === "part" && change.checks.length === 0 && !change.showsValues)),
-  bug("a snapshot is not validated", "calm", 1, () => substitute(attemptModule, () => ({ isUnchanged: () => true }))),
+  bug("a snapshot is not validated", "calm", 2, () => substitute(attemptModule, () => ({ isUnchanged: () => true }))),
   bug("an abort is not recorded", "crashes", 1, () =>
     substitute(ledgerModule, ({ changeLedger }) => ({
       changeLedger(value, change) {
@@ -108,20 +109,4 @@ export const TRANSACTION_BUGS: readonly TransactionBug[] = [
     substituteMethod(ModelCoordinator.prototype, "newRunName", (original) => function (this: ModelCoordinator) {
       return this.run?.name ?? original.call(this);
     })),
-  bug("a blind SET passes an intent", "blindSets", 1, () => {
-    substitute(unseenModule, () => ({ holdsUnseen: () => false }));
-  }),
-  bug("a finish undoes the blind SET that has passed its intent", "blindSets", 1, () => {
-    substitute(finishModule, ({ resolveIntent }) => ({
-      resolveIntent({ vector, siblings }, isCommitted) {
-        const held = siblings.findLast(({ intent }) => intent)!;
-        const isEarlier = ({ ballot }: typeof held) => !isCommitted || ballot!.term <= held.ballot!.term;
-        return resolveIntent({ vector, siblings: siblings.filter(isEarlier) }, isCommitted);
-      },
-    }));
-  }),
-  bug("the collector drops an intent", "collection", 1, () =>
-    substitute(pruningModule, () => ({
-      isDeleted: ({ siblings }) => siblings.every(({ tombstone, intent }) => tombstone || intent !== undefined),
-    }))),
 ];

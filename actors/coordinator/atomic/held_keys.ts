@@ -19,7 +19,13 @@ import {
   type TransactionAttempt,
 } from "../../dynamo/object/intent.ts";
 import { ledgerKeyOf } from "../../dynamo/object/stored_key.ts";
-import { compareAges, compareTurns, mayWound, yieldsToHold } from "../../dynamo/transaction/waiting.ts";
+import {
+  compareAges,
+  compareTurns,
+  lastWaitAt,
+  mayWound,
+  yieldsToHold,
+} from "../../dynamo/transaction/waiting.ts";
 import { definiteFailure, type RoutedChange } from "../../messages/coordinator_protocol.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, type Procedure, until } from "../common/operation.ts";
@@ -144,13 +150,11 @@ export class HeldKeys<Change extends HeldChange> {
     const now = this.#messenger.now();
     held.timerAt = Infinity;
     held.holds = held.holds.filter(({ endsAt }) => endsAt > now);
-    const { late = [], waiting = [] } = Object.groupBy(
-      held.waiters,
-      ({ createBy }) => now >= createBy ? "late" : "waiting",
-    );
-    held.waiters = waiting;
-    // After a short lease the sender may try again. At its deadline, it should learn why it had to wait.
-    for (const waiter of late) waiter.done(now < waiter.routed.deadline - TICK_MS ? LATE : STILL_HELD);
+    for (const waiter of held.waiters.splice(0)) {
+      if (now >= lastWaitAt(waiter.queuedAt, waiter.routed.deadline)) waiter.done(STILL_HELD);
+      else if (now >= waiter.createBy) waiter.done(LATE); // its sender may retry with a longer lease
+      else held.waiters.push(waiter);
+    }
     const { holder } = held;
     if (holder === null) this.#wake(held);
     else if (now >= this.#dueAtOf(holder)) {

@@ -139,9 +139,9 @@ class CallHost implements TransactionHost {
     return this.#operations.waitForWake(onWaiting, deadline);
   }
 
-  *pause(failures: number): Procedure<void> {
+  *pause(failures: number, latestAt: number = Infinity): Procedure<void> {
     const { random } = this.#messenger.context.environment;
-    yield* pauseUntil(this.now() + backoffMs(STEP_BACKOFF, failures, random.next()));
+    yield* pauseUntil(Math.min(latestAt, this.now() + backoffMs(STEP_BACKOFF, failures, random.next())));
   }
 }
 

@@ -40,6 +40,7 @@ import type { Shown } from "../object/conflicts.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { Attempt } from "./attempt.ts";
 import type { CoordinatorRun } from "./coordinator_run.ts";
+import { lastWaitAt } from "./waiting.ts";
 
 /** What a transaction does to one key. A key has at most one part. */
 export interface TransactionPart {
@@ -109,8 +110,8 @@ export interface TransactionHost {
   spawn(procedure: Procedure<void>): void;
   /** Waits until the function that `onWaiting` gets is called. Returns false if `deadline` comes first. */
   wait(onWaiting: (wake: () => void) => void, deadline: number): Procedure<boolean>;
-  /** Backs off for a random time that grows with the number of failures. */
-  pause(failures: number): Procedure<void>;
+  /** Backs off for a random time that grows with the number of failures, but not beyond `latestAt`. */
+  pause(failures: number, latestAt?: number): Procedure<void>;
 }
 
 /** A hold lasts twice as long as the previous attempt took, plus `minMs`, but at most `maxMs`. */
@@ -140,7 +141,8 @@ export function* runTransaction(
   let failure = CONTENDED;
   let failures = 0;
   let holdMs = 0;
-  while (host.now() < host.createBy) {
+  const giveUpAt = Math.min(host.createBy, lastWaitAt(host.now(), host.deadline));
+  while (host.now() < giveUpAt) {
     const ledger = mayWrite ? host.chooseLedger() : 0;
     if (ledger === null) return NO_LEDGER;
     const begunAt = host.now();
@@ -156,13 +158,13 @@ export function* runTransaction(
       case "failed":
         if (!isTransient(end.failure)) return end.failure;
         failure = end.failure;
-        yield* host.pause(failures++);
+        yield* host.pause(failures++, giveUpAt);
         break;
       case "in-doubt":
         return end.failure;
     }
   }
-  return host.createBy < host.deadline ? { ...failure, code: "overloaded", isLate: true } : failure;
+  return giveUpAt === host.createBy ? { ...failure, code: "overloaded", isLate: true } : failure;
 }
 
 function* runOnOneKey(host: TransactionHost, whole: TransactionPart): Procedure<TransactionOutcome> {
@@ -175,10 +177,10 @@ function* runOnOneKey(host: TransactionHost, whole: TransactionPart): Procedure<
   return result;
 }
 
-/** Whether another attempt may succeed. A missing majority is reported at once, as it is for a single key. */
+/** Whether another attempt may succeed. A missing majority or a full disk is reported at once, as for a single key. */
 function isTransient({ code, neededBytes }: Failure): boolean {
   if (neededBytes !== undefined) return false;
-  return code === "overloaded" || code === "timeout" || code === "ring-changing" || code === "unavailable";
+  return code === "overloaded" || code === "timeout" || code === "ring-changing";
 }
 
 function summarize(

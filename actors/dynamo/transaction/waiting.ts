@@ -18,6 +18,17 @@ import type { TransactionAttempt } from "../object/intent.ts";
 /** A transaction, or a single change, as far as its age is concerned. */
 export type Aged = Pick<TransactionAttempt, "beganUs" | "run">;
 
+/** A call stops waiting this long before its deadline, or a tenth of its time if that is shorter. */
+const ANSWER_MS = 300;
+
+/**
+ * Returns when a call that began at `begunAt` must stop waiting for other transactions. Its definite failure then
+ * reaches the client before the deadline, at which the client could only report an unknown outcome.
+ */
+export function lastWaitAt(begunAt: number, deadline: number): number {
+  return deadline - Math.min(ANSWER_MS, (deadline - begunAt) / 10);
+}
+
 /** Negative if `a` is older than `b`. Only the attempts of one transaction have equal ages. */
 export function compareAges(a: Aged, b: Aged): number {
   if (a.beganUs !== b.beganUs) return a.beganUs - b.beganUs;

@@ -3,6 +3,7 @@
 import { decodeUtf8, encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import { crc32c } from "../../../../storage/util/crc32c.ts";
 import { assert } from "../../../../storage/util/testing/assert.ts";
+import type { TransactionAttempt } from "../../object/intent.ts";
 import { createVersion, type StoredObject, type Write } from "../../object/object.ts";
 import type { Dot } from "../../object/version_vector.ts";
 import { chooseWinner, findLastChange, type Term } from "../../object/winner.ts";
@@ -18,6 +19,11 @@ export function newDot(): Dot {
 /** The term with this number. */
 export function termNumber(number: number, writerId = "ff".repeat(16)): Term {
   return number.toString(16).padStart(16, "0") + writerId;
+}
+
+/** The attempt with this number, of one coordinator's run. */
+export function attemptNumber(number: number): TransactionAttempt {
+  return { coordinator: "c".repeat(32), ledger: 0, run: "a".repeat(16), number, beganUs: number };
 }
 
 /** A store that holds `read` creates a plain version that replaces it. A text of null is a delete. */
