@@ -28,6 +28,8 @@ export interface GoLoad {
   readonly seconds?: number;
   /** The rate of an open loop, which needs `seconds`. Default: 64 requests are in flight. */
   readonly perSecond?: number;
+  /** Makes each request a transfer between two keys instead. Only for etcd, and needs `seconds`. */
+  readonly transfers?: { readonly clients: number; readonly isHot: boolean };
 }
 
 export interface GoFigures {

@@ -40,6 +40,7 @@ type plan struct {
 	Addresses                      []string
 	Keys                           int
 	WriteShare, PerSecond, Seconds float64
+	Transfers                      *transferPlan
 }
 
 type request struct {
@@ -187,6 +188,10 @@ func main() {
 	var p plan
 	if err := json.Unmarshal([]byte(os.Args[1]), &p); err != nil {
 		panic(err)
+	}
+	if p.Transfers != nil {
+		runTransfers(p)
+		return
 	}
 	noise := make([]byte, 1<<22)
 	must(crypto.Read(noise))
