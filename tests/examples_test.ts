@@ -92,18 +92,18 @@ const MISTAKES = [
     error: /all workers must get the same result/,
   },
   {
-    title: "a user who moves keeps the number of the old entry, which a search may then delete too early",
+    title: "a user who moves keeps the old entry",
     file: "users.ts",
-    right: "? 0 : 1",
-    wrong: "? 0 : 0",
+    right: "old !== undefined",
+    wrong: "false",
     test: "users",
     error: /the index must match the values/,
   },
   {
-    title: "a search deletes an entry of the index whose value is still on its way",
+    title: "a move reads the user outside its transaction",
     file: "users.ts",
-    right: " || user.moves < moves",
-    wrong: "",
+    right: "tx.get<User>",
+    wrong: "client.get<User>",
     test: "users",
     error: /the index must match the values/,
   },
@@ -126,11 +126,9 @@ const MISTAKES = [
   {
     title: "a vote is checked in one call, and recorded in another",
     file: "votes.ts",
-    right: "await client.compareAndSet(prefixOf(item) + user, true);",
-    wrong: `const voted = JSON.stringify([item, user]);
-      if ((await client.get(voted, { linearizable: true })).json()) return;
-      await client.compareAndSet(prefixOf(item) + await client.increment("last-vote"), user);
-      await client.compareAndSet(voted, true);`,
+    right: "await client.atomic().check({ key, context: null })",
+    wrong: `if ((await client.get(key, { linearizable: true })).exists) return;
+      await client.atomic()`,
     test: "votes",
     error: /each user must count once/,
   },

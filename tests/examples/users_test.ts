@@ -25,18 +25,6 @@ function ignoreTemporary(error: unknown): void {
   if (!(error instanceof DenamoError && error.isTemporary)) throw error;
 }
 
-Deno.test("a search between the two writes of a move leaves the new entry", async () => {
-  await using cluster = await Cluster.inProcess({ ...OPTIONS, seed: 1 });
-  await cluster.run(async () => {
-    const [writer, reader] = [await cluster.connect(), await cluster.connect()];
-    await save(writer, "1", { name: "Ann", city: "Oslo" });
-    const set = writer.set.bind(writer);
-    writer.set = (...call) => set(...call).finally(() => findIds(reader, "Rome"));
-    await save(writer, "1", { name: "Ann", city: "Rome" });
-    await checkIndex(reader, ["1"]);
-  });
-});
-
 for (const seed of [1, 2]) {
   Deno.test(`the index matches the values after two writers, a dying one and a search have raced during faults (seed ${seed})`, async () => {
     await using cluster = await Cluster.inProcess({
@@ -74,7 +62,7 @@ for (const seed of [1, 2]) {
   });
 }
 
-Deno.test("wherever a writer dies, the index matches the values, and the next move clears its entry", async () => {
+Deno.test("wherever a writer dies, the index matches the values", async () => {
   await using cluster = await Cluster.inProcess({ ...OPTIONS, seed: 1 });
   const simulation = cluster.simulation!;
   await cluster.run(async () => {
@@ -91,10 +79,7 @@ Deno.test("wherever a writer dies, the index matches the values, and the next mo
     }
     await cluster.sleep(1_000);
     await checkIndex(client, ids);
-    assert(await countEntries(client) > ids.length, "no writer has died between its two writes");
-    for (const id of ids) await save(client, id, { name: "Ann", city: "Paris" });
-    await checkIndex(client, ids);
-    assertEquals(await countEntries(client), 0);
+    assertEquals(await countEntries(client), ids.length);
   });
 });
 

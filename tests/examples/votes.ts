@@ -1,17 +1,14 @@
-/** The manual's recipe for one vote per user, without a transaction. `votes_test.ts` runs it under faults. */
+/** The manual's recipe for one vote per user. `votes_test.ts` runs it under faults. */
 
 import type { Client } from "@denamo/denamo/client";
 
-const prefixOf = (item: string) => `vote:{@${encodeURIComponent(item)}}:`;
-
-/** Records the user's vote, unless it already exists. Safe to retry after any error. */
+/** Records and counts the user's vote, unless it already exists. Safe to retry after any error. */
 export async function vote(client: Client, item: string, user: string): Promise<void> {
-  await client.compareAndSet(prefixOf(item) + user, true);
+  const key = `vote:${JSON.stringify([item, user])}`;
+  await client.atomic().check({ key, context: null }).set(key, true).increment(`score:${item}`).commit();
 }
 
 /** Returns the number of users who have voted for the item. */
 export async function countVotes(client: Client, item: string): Promise<number> {
-  let count = 0;
-  for await (const _ of client.list({ prefix: prefixOf(item) })) count++;
-  return count;
+  return (await client.get<number>(`score:${item}`, { linearizable: true })).json() ?? 0;
 }
