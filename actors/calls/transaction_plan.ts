@@ -9,6 +9,7 @@ import type { PartChange } from "../dynamo/atomic/change_layout.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
 import {
   checkTransactionSize,
+  type PartResult,
   type TransactionPart,
   type TransactionSuccess,
 } from "../dynamo/transaction/transaction.ts";
@@ -26,7 +27,7 @@ export interface PlannedChange {
 }
 
 /** What a committed transaction reports about one write. */
-export interface WriteReport {
+export interface WriteReport extends Pick<PartResult, "times"> {
   /** The context of the key after all of the transaction's writes. */
   readonly context: Uint8Array;
   /** The sum of an increment, as decimal text; otherwise null. */
@@ -85,10 +86,10 @@ export class TransactionPlan {
   /** Returns one report for each write, in order; none if the transaction has not committed. */
   reportWrites({ isCommitted, parts }: TransactionSuccess): WriteReport[] {
     if (!isCommitted) return [];
-    return this.#writes.map(([part, at]) => ({
-      context: parts[part]!.context,
-      answer: parts[part]!.answers[at] ?? null,
-    }));
+    return this.#writes.map(([part, at]) => {
+      const { context, answers, times } = parts[part]!;
+      return { context, answer: answers[at] ?? null, ...(times && { times }) };
+    });
   }
 
   #findOrAddPart(key: Uint8Array): number {

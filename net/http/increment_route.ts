@@ -23,8 +23,13 @@ const MAX_AMOUNT_CHARACTERS = 255;
 const AMOUNT = text(
   `a decimal number such as -1.5, of at most ${MAX_AMOUNT_CHARACTERS} characters`,
   "The number to add. It is rounded to 17 decimal places. Default 1.",
-  (amount) => amount.length <= MAX_AMOUNT_CHARACTERS && parseUnits(amount) !== null ? amount : undefined,
+  (amount) => isAmount(amount) ? amount : undefined,
 );
+
+/** Whether this text is a number that an increment can add. */
+export function isAmount(text: string): boolean {
+  return text.length <= MAX_AMOUNT_CHARACTERS && parseUnits(text) !== null;
+}
 
 export function incrementRoute(kv: Pick<Kv, "ask">): Route {
   return route("POST /v1/increment/{key}", {

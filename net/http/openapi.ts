@@ -135,6 +135,27 @@ const etag = described(
 
 export const MAX_OPERATIONS = 1_000;
 
+const check = record({
+  etag: described(
+    orNull(string),
+    "The ETag that the key must have, with its quotes. Null demands that the key is absent.",
+  ),
+}, bytes("key", "The key"));
+
+const write = record({ op: { enum: ["put", "delete", "increment"] } }, {
+  ...bytes("key", "The key"),
+  ...bytes("value", "The value of a `put`"),
+  contentType: described(string, "The content type of that value."),
+  amount: described(
+    { anyOf: [number, string] },
+    "The number that an `increment` adds. Send it as text if a double cannot hold it exactly. Default 1.",
+  ),
+  ttl: described(
+    integer,
+    "Time to live (TTL) in seconds. An `increment` applies it only if it creates the key.",
+  ),
+});
+
 export const SCHEMAS = {
   Error: record({ error: named("Failure") }),
   Failure: failure,
@@ -158,6 +179,21 @@ export const SCHEMAS = {
   Operation: operation,
   Results: list(named("Result")),
   Result: record({}, { context, etag, values, sloppy, error: named("Failure") }),
+  Transaction: record({}, {
+    checks: { ...list(named("Check")), maxItems: MAX_OPERATIONS },
+    writes: { ...list(named("Write")), maxItems: MAX_OPERATIONS },
+  }),
+  Check: check,
+  Write: write,
+  Committed: record({ writes: described(list(named("Written")), "One result for each write, in order.") }),
+  Written: record({ context }, {
+    etag: described(string, "The ETag of the new value. Only for a `put` that is the last write of its key."),
+    sum: described(number, "The sum of an `increment` at full precision."),
+  }),
+  FailedChecks: record({
+    error: named("Failure"),
+    failedChecks: described(list(integer), "The positions of the failed checks, counted from 0."),
+  }),
   HealthReport: health,
   Status: record({
     version: string,

@@ -21,6 +21,7 @@ export function requestRows({ scale, manyMembers }: Input): readonly RequestRow[
     headers: { "content-type": type },
   });
   const members = many(MAX_PARTS - 3, (index) => String(index * 7_919 % MAX_PARTS).padStart(64));
+  const longKeys = many(MAX_OPERATIONS, (index) => String(index).padStart(LIMITS.keyBytes));
   const views =
     "status health cluster ring partitions background events slow-requests slowest top overview openapi.json";
   return [
@@ -50,6 +51,33 @@ export function requestRows({ scale, manyMembers }: Input): readonly RequestRow[
     ["POST /v1/batch", 200, json([{ op: "get", key: "list" }])],
     ["POST /v1/batch", 200, json(many(MAX_OPERATIONS, () => ({ op: "get", key: long })))],
     ["POST /v1/batch", 200, json([{ op: "put", key: "b", value: "\n".repeat(scale * JSON_BYTES / 2 - 99) }])],
+    ["POST /v1/transaction", 412, json({ checks: [{ key: "list", etag: '"0"' }] })],
+    [
+      "POST /v1/transaction",
+      200,
+      json({
+        checks: longKeys.map((key) => ({ key, etag: null })),
+        writes: longKeys.map((key) => ({ op: "delete", key })),
+      }),
+    ],
+    [
+      "POST /v1/transaction",
+      200,
+      json({
+        writes: many(MAX_OPERATIONS, () => ({ op: "increment", key: "sum", amount: "9".repeat(255) })),
+      }),
+    ],
+    [
+      "POST /v1/transaction",
+      200,
+      json({
+        writes: ["b", "c"].map((key) => ({
+          op: "put",
+          key,
+          value: "\n".repeat(scale * JSON_BYTES / 4 - 99),
+        })),
+      }),
+    ],
     ["PUT /v1/background", 400, json("a".repeat(scale * JSON_BYTES - 2))],
     ...["GET", "POST"].flatMap((method) =>
       [

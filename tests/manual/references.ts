@@ -324,7 +324,8 @@ function errors(): string[] {
       ),
     ),
     "## HTTP status codes",
-    'The body is `{"error":{"code":…,"message":…,"definite":…}}`. A code that is not listed gets 409.',
+    'The body is `{"error":{"code":…,"message":…,"definite":…}}`. A code that is not listed gets 409. ' +
+    "A transaction that is in doubt gets 422, whatever its code.",
     table(["status", "codes"], listed(Map.groupBy(Object.keys(STATUSES), (name) => STATUSES[name]))),
     "The command line prints the same JSON, and has [exit codes](commands.md#exit-codes).",
   ];

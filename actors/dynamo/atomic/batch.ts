@@ -239,7 +239,7 @@ export class ChangeBatch {
       ...(showsValues ? this.#show(state, created) : { values: [] }),
       isWritten: effect.isWritten ?? effect.next !== undefined,
       answer: findings ? this.#report(findings, state, created) : answer,
-      ...(effect.next && !isIntent && { writtenMs: versionOf(created!).wallMs }),
+      ...(effect.next && { writtenMs: (isIntent ? intentOf(created!) : versionOf(created!)).wallMs }),
       context: encodeContext(seen, key, clusterId),
       nowMs: this.nowMs,
     };
@@ -314,6 +314,11 @@ export class ChangeBatch {
 
 function versionOf({ object, dot }: CreatedChange): Sibling {
   return object.siblings.find((sibling) => compareDots(sibling.dot, dot) === 0)!;
+}
+
+/** The finish of an intent keeps its write time. */
+function intentOf({ object, dot }: CreatedChange): Sibling {
+  return versionOf({ object, dot: intentDotAfter(dot) });
 }
 
 /**

@@ -62,6 +62,8 @@ export interface PartResult extends Shown {
   readonly failedChecks: readonly number[];
   /** After a commit, the answer of each change: the sum for an increment, otherwise null. */
   readonly answers: readonly (Uint8Array | null)[];
+  /** After a commit that has left a value: the times from which HTTP derives its entity tag. Not sent to clients. */
+  readonly times?: { readonly writtenMs: number; readonly nowMs: number | null };
 }
 
 export interface TransactionSuccess {
@@ -189,7 +191,7 @@ function summarize(
 ): TransactionSuccess {
   const reports = outcomes.map(({ answer }) => decodeReport(answer));
   const isCommitted = reports.every(({ failedChecks }) => failedChecks.length === 0);
-  const results = outcomes.map(({ values, winner, isDeleted, context }, at): PartResult => {
+  const results = outcomes.map(({ values, winner, isDeleted, context, writtenMs, nowMs }, at): PartResult => {
     const { failedChecks, answers } = reports[at]!;
     const { changes, showsValues } = parts[at]!;
     // The context of an aborted intent would cover a version that the caller has not seen.
@@ -201,6 +203,7 @@ function summarize(
       context: hasContext ? context : NO_CONTEXT,
       failedChecks,
       answers: isCommitted ? answers : [],
+      ...(isCommitted && writtenMs !== undefined && { times: { writtenMs, nowMs } }),
     };
   });
   return { ok: true, isCommitted, parts: results };

@@ -1,7 +1,11 @@
 /** A client's transaction, and its answer. `PROTOCOL.md`, "Transactions", explains the layouts. */
 
 import { clientPartChange } from "../../../actors/dynamo/atomic/change_layout.ts";
-import type { TransactionPart, TransactionSuccess } from "../../../actors/dynamo/transaction/transaction.ts";
+import type {
+  PartResult,
+  TransactionPart,
+  TransactionSuccess,
+} from "../../../actors/dynamo/transaction/transaction.ts";
 import { getSuccessFields } from "../../../actors/messages/coordinator_protocol.ts";
 import {
   array,
@@ -63,6 +67,10 @@ const answer: Layout<Uint8Array | null> = {
   read: (from) => wrappedAnswer.read(from).bytes,
 };
 
+type Transacted = Omit<TransactionSuccess, "parts"> & {
+  readonly parts: readonly Omit<PartResult, "times">[];
+};
+
 const { isDeleted, winner, context, values } = getSuccessFields;
 const transacted = struct({
   ok: constant(true),
@@ -82,4 +90,4 @@ const transacted = struct({
   ),
 });
 /** The answer to a transaction that did not fail. This includes one whose checks have not passed. */
-export const TRANSACTED = message(28, "transacted", published<TransactionSuccess>()(transacted));
+export const TRANSACTED = message(28, "transacted", published<Transacted>()(transacted));

@@ -75,6 +75,14 @@ export const HTTP_ROWS: Rows<string> = {
     const results = await ask(`${url}/v1/batch`, { method: "POST", body });
     if (results.includes('"error"')) throw new Error("an operation of the batch has failed");
   },
+  "POST /v1/transaction, transfer": (url, { n }) => {
+    const writes = [["source", -1], ["target", 1]].map(([name, amount]) => ({
+      op: "increment",
+      key: `${name}:${n % 100}`,
+      amount,
+    }));
+    return ask(`${url}/v1/transaction`, { method: "POST", body: JSON.stringify({ writes }) });
+  },
   "GET /v1/explain/KEY": (url, scene) => ask(`${url}/v1/explain/${someKey(scene)}`),
   "GET /v1/top": (url) => ask(`${url}/v1/top`),
   "PUT /v1/background": (url) =>

@@ -157,11 +157,12 @@ Deno.test({
       assertEquals([code, new TextDecoder().decode(stderr)], [0, ""], line);
       answers.push(new TextDecoder().decode(stdout));
     }
-    const [put, get, list, remove, health, , user, envelope, sum, , entries, batch] = answers;
+    const [put, get, list, remove, health, , user, envelope, sum, , entries, batch, transaction] = answers;
     assertEquals([user, JSON.parse(envelope!).values[0].value], Array(2).fill('{"name":"ann"}'));
     assertEquals(JSON.parse(sum!).sum, 5);
     assertEquals(JSON.parse(entries!).entries[0].key, "task:{ann}:1");
     assertEquals(JSON.parse(batch!)[1].values[0].value, "1");
+    assertEquals(JSON.parse(transaction!).writes[1].sum, 1);
     assertEquals([put, get, remove], ["", "two pizzas", ""]);
     assertEquals(JSON.parse(list!), { keys: [{ key: "order/7" }], cursor: null });
     assertEquals(JSON.parse(health!).severity, "degraded"); // a single node cannot keep three copies
@@ -657,6 +658,12 @@ Deno.test("HTTP: the OpenAPI document is valid, and all answers have the shapes 
   await ask("GET", "/v1/keys/{key}", "/v1/keys/b?r=9");
   await ask("POST", "/v1/batch", "/v1/batch", '[{"op":"get","key":"a"},{"op":"get","key":""}]');
   await ask("POST", "/v1/batch", "/v1/batch", '[{"op":"delete","key":""}]');
+  const transaction = JSON.stringify({
+    checks: [{ key: "new", etag: null }],
+    writes: [{ op: "put", key: "new", value: "1" }, { op: "increment", key: "sum" }],
+  });
+  await ask("POST", "/v1/transaction", "/v1/transaction", transaction);
+  await ask("POST", "/v1/transaction", "/v1/transaction", transaction); // its check fails now
   await ask("POST", "/v1/increment/{key}", "/v1/increment/a");
   await ask("POST", "/v1/increment/{key}", "/v1/increment/{t}");
   await ask("GET", "/v1/list", "/v1/list?prefix={t}");
