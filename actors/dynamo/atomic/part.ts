@@ -30,7 +30,7 @@ export type Part = AtomicChange & { readonly kind: "part" };
 export interface PartFindings {
   /** The positions of the checks that have failed. If there are any, no change has run. */
   readonly failedChecks: readonly number[];
-  /** Whether a failed check can never pass again, because it names a version that has been replaced. */
+  /** Whether all checks have failed and can never pass again, because they name versions that have been replaced. */
   readonly hasFailedForGood: boolean;
   /** The answer of each change that has run. */
   readonly answers: readonly (Uint8Array | null)[];

@@ -68,16 +68,15 @@ export class Attempt {
 
   *run(): Procedure<AttemptEnd> {
     const { host } = this;
-    const obstacle = (yield* this.prepare()) ?? (yield* this.validate());
+    const unprepared = yield* this.prepare();
     const hasFailedCheck = this.#findings.some(({ report }) => report.failedChecks.length > 0);
-    if (obstacle === null && this.#mayWrite && !hasFailedCheck) {
-      const hasTime = host.now() < host.deadline;
-      if (hasTime && host.reachesMajority(this.id.ledger)) return yield* this.#commit();
-      this.#abandon();
-      return ABORTED;
-    }
+    if (unprepared !== null || hasFailedCheck) this.#abandon();
+    const obstacle = unprepared ?? (yield* this.validate());
+    if (this.#isAbandoned) return obstacle ?? this.#answer();
+    const mayCommit = host.now() < host.deadline && host.reachesMajority(this.id.ledger);
+    if (obstacle === null && this.#mayWrite && mayCommit) return yield* this.#commit();
     this.#abandon();
-    return obstacle ?? this.#answer();
+    return obstacle ?? (this.#mayWrite ? ABORTED : this.#answer());
   }
 
   /** Step 1. Returns null if every key has been prepared or read. */
@@ -90,10 +89,10 @@ export class Attempt {
     return isOneInstant(this.#findings) ? null : ABORTED;
   }
 
-  /** Step 2. Returns null if every key without an intent is as the first round has found it. */
+  /** Step 2. Returns null if every key that no intent protects is as the first round has found it. */
   *validate(): Procedure<AttemptEnd | null> {
     const unheld = [...this.parts.keys()].filter((at) =>
-      needsValidation(this.parts[at]!, this.#findings[at]!)
+      needsValidation(this.parts[at]!, this.#findings[at]!, this.#isAbandoned)
     );
     let hasChanged = false;
     // A changed key does not end the round, because the other keys' holds must be released.
@@ -200,10 +199,18 @@ export class Attempt {
   }
 }
 
-/** Whether the second round must read the key. An intent keeps its key unchanged, and some failed checks are final. */
-export function needsValidation({ changes }: TransactionPart, { report }: KeyFinding): boolean {
-  if (report.failedChecks.length === 0) return changes.length === 0;
-  return changes.length === 0 || !report.hasFailedForGood;
+/**
+ * Whether the second round must read the key. An intent keeps its key unchanged, but only the commit proves that nobody
+ * has aborted the attempt. So if a check has failed, the keys whose checks have passed are validated like reads. A key
+ * whose checks have failed for good needs no second look.
+ */
+export function needsValidation(
+  { checks, changes }: TransactionPart,
+  { report }: KeyFinding,
+  hasFailedCheck: boolean,
+): boolean {
+  if (changes.length === 0) return true;
+  return hasFailedCheck && checks.length > 0 && !report.hasFailedForGood;
 }
 
 export function isUnchanged(first: PartReport, second: PartReport): boolean {
