@@ -93,7 +93,7 @@ export const TRANSACTION_BUGS: readonly TransactionBug[] = [
   bug("validation starts before all prepares have ended", "skew", 2, validateEarly),
   bug("validation ignores intents", "skew", 8, () =>
     ignoreIntents((change) => change.kind === "part" && change.checks.length === 0 && !change.showsValues)),
-  bug("a refusal trusts the intents of an attempt that may have been aborted", "calm", 64, () =>
+  bug("a refusal trusts the intents of an attempt that may have been aborted", "calm", 136, () =>
     substitute(attemptModule, () => ({ needsValidation: ({ changes }) => changes.length === 0 }))),
   bug("a snapshot is not validated", "calm", 2, () => substitute(attemptModule, () => ({ isUnchanged: () => true }))),
   bug("an abort is not recorded", "crashes", 1, () =>

@@ -36,7 +36,7 @@ export interface ModelTransaction {
 type State = readonly (ModelValue | null)[];
 
 /** The search gives up after this many steps, and the history is then counted as undecided. */
-const MAX_STEPS = 50_000;
+const MAX_STEPS = 500_000;
 
 /**
  * Searches for a serial order of the calls that respects real time and explains all responses. A call in doubt may be

@@ -80,8 +80,8 @@ export const TRANSACTION_MIXES = {
   slowFinishes: { ...CALM, kinds: ["swap", "swap", "get"], partitions: 4, keys: 2, slow: 0, lateSteps: 0.3 },
   rivals: { ...CALM, kinds: ATOMIC, rivals: 0.5, lostWrites: 0.2, slow: 0, repairs: 60, timeout: 8, deletes: 0.2 },
   blindSets: {
-    ...CALM, kinds: ["guarded", "swap", "set", "set", "set"], partitions: 2, keys: 2, faults: ["cut"], calm: 10,
-    atCreate: 0, atAnswer: 0, slow: 0, syncs: 1, repairs: 600, timeout: 8, think: 5, lateSteps: 0.5, lostWrites: 0.5,
+    ...CALM, kinds: ["swap", "set", "set", "set", "get"], partitions: 2, keys: 2, faults: ["cut"], calm: 10,
+    atCreate: 0, atAnswer: 0, slow: 0, syncs: 1, repairs: 600, timeout: 8, think: 5, lateSteps: 0.5, lostWrites: 0.3,
   },
   expiry: { ...CALM, kinds: ATOMIC, ttls: 0.5, repairs: 20, coordinatorCalm: 400 },
   collection: { ...CALM, kinds: ATOMIC, deletes: 0.6, idles: true, coordinatorCalm: 200, repairs: 20 },
