@@ -8,7 +8,7 @@
 
 import { globSync } from "node:fs";
 import { stripVTControlCharacters } from "node:util";
-import { PUBLISH } from "../cli/tools/publisher.ts";
+import { PACKAGER } from "../cli/tools/packager.ts";
 import denoJson from "../deno.json" with { type: "json" };
 
 /**
@@ -52,7 +52,7 @@ function steps(options: readonly string[]): [name: string, args: string[]][] {
     ]],
     ["only tests/ imports its tools", ["test", ...options, "--doc", "--no-run", "--no-check"]],
     ["documentation", ["doc", "--lint", ...Object.values(denoJson.exports)]],
-    ["publishable", [...PUBLISH, "--dry-run", "--allow-dirty", "--no-check"]],
+    ["publishable", [...PACKAGER, "publish", "--dry-run", "--allow-dirty", "--no-check"]],
     ["layering, banned calls, tidiness", [...test, "tests/tidy_test.ts"]],
     ["generated pages, snapshots, compatibility", [
       ...test,

@@ -12,6 +12,7 @@ import { fileURLToPath } from "node:url";
 import denoJson from "../../deno.json" with { type: "json" };
 import * as client from "../../net/api/client_mod.ts";
 import { collectNotices } from "./notices.ts";
+import { PACKAGER } from "./packager.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const ENTRY = "net/api/client_mod.ts";
@@ -36,7 +37,7 @@ export async function buildPackage(output: string): Promise<void> {
     rmSync(output, { recursive: true, force: true });
 
     // Only the type declarations are taken from the package that `deno pack` makes.
-    run(copy, Deno.execPath(), "pack", "--allow-dirty", "--output", "package.tgz");
+    run(copy, Deno.execPath(), ...PACKAGER, "pack", "--allow-dirty", "--output", "package.tgz");
     run(copy, "tar", "-xzf", "package.tgz");
     cpSync(`${copy}/package`, `${output}/types`, {
       recursive: true,

@@ -8,7 +8,7 @@
 import { cpSync } from "node:fs";
 import denoJson from "../../deno.json" with { type: "json" };
 import * as texts from "../../net/http/page/texts.ts";
-import { PUBLISH } from "./publisher.ts";
+import { PACKAGER } from "./packager.ts";
 
 /** Runs `deno publish` on a copy of the package that has this manifest. Returns the exit code. */
 export async function publish(
@@ -25,7 +25,7 @@ export async function publish(
     const lines = Object.entries(texts)
       .map(([name, text]) => `export const ${name}: string = ${JSON.stringify(text)};\n`);
     Deno.writeTextFileSync(`${cwd}/net/http/page/texts.ts`, lines.join(""));
-    const command = new Deno.Command(Deno.execPath(), { args: [...PUBLISH, ...args], cwd, env });
+    const command = new Deno.Command(Deno.execPath(), { args: [...PACKAGER, "publish", ...args], cwd, env });
     return (await command.spawn().status).code;
   } finally {
     Deno.removeSync(cwd, { recursive: true });
