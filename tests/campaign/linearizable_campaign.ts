@@ -1,6 +1,7 @@
 /**
- * Runs a cluster of real processes while clients use the same few keys at all Redis ports, and while one kind of fault
- * happens again and again. Then Porcupine decides whether the replies are linearizable.
+ * Runs a cluster of real processes while clients use the same few keys at all Redis ports, while others run
+ * transactions, and while one kind of fault happens again and again.
+ * Then Porcupine decides whether the replies are linearizable.
  */
 
 import { counted } from "../../cli/common/paint.ts";
@@ -8,6 +9,7 @@ import { sleep, until } from "../real_processes/helpers/harness.ts";
 import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
 import type { SlowDisk } from "../real_processes/helpers/slow_disk.ts";
 import { pick, RecordingClients } from "./linearizable_clients.ts";
+import { TransactionClients } from "./linearizable_transactions.ts";
 import type { KeyVerdicts, Porcupine } from "./porcupine.ts";
 
 /** The names of the scenarios. */
@@ -34,6 +36,8 @@ export interface LinearizableOutcome extends KeyVerdicts {
   readonly answered: number;
   readonly failed: number;
   readonly inDoubt: number;
+  /** The number of transactions that have committed writes of several keys. */
+  readonly committed: number;
   /** A noun for each fault whose effect was observed, such as `kill`. */
   readonly faults: readonly string[];
   /** The longest time for which one of the probed keys could not be changed. */
@@ -45,8 +49,12 @@ export interface LinearizableOutcome extends KeyVerdicts {
 /** A run proves too little with fewer answered calls than this, or than this many for each second. */
 const MIN_ANSWERS = 500;
 const MIN_ANSWERS_PER_SECOND = 20;
+/** A run proves too little about transactions if fewer than this have committed writes of several keys. */
+const MIN_COMMITS = 10;
 /** At least this many calls are answered before each fault, and after the last one. */
 const ANSWERS_BETWEEN = 250;
+/** At least this many transactions commit at those times. */
+const COMMITS_BETWEEN = 5;
 const COOLDOWN_MS = 1_000;
 /** The durations of successive faults. Gossip notices only the long ones. */
 const FAULTS_MS = [6_000, 500, 2_500];
@@ -126,8 +134,13 @@ export async function linearizableRun(
   porcupine: Porcupine,
 ): Promise<LinearizableOutcome> {
   const { calls, ...outcome } = await record(run);
-  const inDoubt = calls.length - outcome.answered;
-  return { ...outcome, inDoubt, ...await porcupine.check(calls, run.directory) };
+  const inDoubt = calls.filter(({ reply }) => reply === null).length;
+  return {
+    ...outcome,
+    answered: calls.length - inDoubt,
+    inDoubt,
+    ...await porcupine.check(calls, run.directory),
+  };
 }
 
 async function record({ scenario, nodes, seconds, flags, slowDisk }: LinearizableRun) {
@@ -145,11 +158,14 @@ async function record({ scenario, nodes, seconds, flags, slowDisk }: Linearizabl
   await atRest(fleet, new Set(fleet.places));
   await using clients = new RecordingClients(fleet, maxNodes);
   const { members } = clients;
+  await using transactions = new TransactionClients(fleet, members, maxNodes);
   const faults: string[] = [];
   const coolDown = async () => {
     const enough = clients.answered + ANSWERS_BETWEEN;
+    const enoughCommits = transactions.committed + COMMITS_BETWEEN;
     await sleep(COOLDOWN_MS);
     await until(`${ANSWERS_BETWEEN} more answers`, () => clients.answered >= enough);
+    await until(`${COMMITS_BETWEEN} more commits`, () => transactions.committed >= enoughCommits);
     const ended = [...members].map((place) => fleet.servers[place]!).find(({ alive }) => !alive);
     if (ended) throw new Error(`a node has ended by itself: ${ended.err.slice(-3).join("; ")}`);
   };
@@ -164,13 +180,22 @@ async function record({ scenario, nodes, seconds, flags, slowDisk }: Linearizabl
       await FAULTS[scenario]({ fleet, members, faults, victim, other, durationMs });
       await coolDown();
     }
-    await clients.finish();
+    await Promise.all([clients.finish(), transactions.finish()]);
   } catch (thrown) {
     error = thrown instanceof Error ? thrown.message : String(thrown);
-    await clients[Symbol.asyncDispose](); // the history must have the calls that are still under way
+    // The history must have the calls that are still under way.
+    await Promise.all([clients[Symbol.asyncDispose](), transactions[Symbol.asyncDispose]()]);
   }
-  const { calls, answered, failed, longestStallMs } = clients;
-  return { calls, answered, failed, longestStallMs, faults, error };
+  const calls = [...clients.calls, ...transactions.calls];
+  const failed = clients.failed + transactions.failed;
+  return {
+    calls,
+    failed,
+    committed: transactions.committed,
+    longestStallMs: clients.longestStallMs,
+    faults,
+    error,
+  };
 }
 
 /** Resolves when the members know only each other, nothing moves, and no partition is incomplete. */
@@ -187,13 +212,16 @@ async function atRest(fleet: Fleet, members: ReadonlySet<NodeNumber>): Promise<v
 
 /** Returns why a run has failed, one line each. A run passes only if it shows that the history is linearizable. */
 export function problemsOfRun(run: LinearizableRun, outcome: LinearizableOutcome): string[] {
-  const { wrong, undecided, keys, answered, faults, error } = outcome;
+  const { wrong, undecided, keys, answered, committed, faults, error } = outcome;
   const min = Math.max(MIN_ANSWERS, run.seconds * MIN_ANSWERS_PER_SECOND);
   const saved = `of ${counted(keys, "key")}; see ${run.directory}`;
   return [
     ...wrong.length > 0 ? [`the history is not linearizable for ${wrong.length} ${saved}`] : [],
     ...undecided.length > 0 ? [`Porcupine ran out of time for ${undecided.length} ${saved}`] : [],
     ...answered < min ? [`only ${answered} calls were answered, and ${min} are needed`] : [],
+    ...committed < MIN_COMMITS
+      ? [`only ${committed} transactions have committed, and ${MIN_COMMITS} are needed`]
+      : [],
     ...faults.length === 0 && run.scenario !== "calm" ? ["no fault has happened"] : [],
     ...error === null ? [] : [`the run ended early: ${error}`],
   ].map((problem) => `${run.scenario}: ${problem}`);

@@ -10,20 +10,28 @@ import type { Answer, RedisClient } from "../../net/redis/testing/redis_client.t
 import { sleep, until } from "../real_processes/helpers/harness.ts";
 import type { Fleet, NodeNumber } from "../real_processes/helpers/fleet.ts";
 import { connectToRedis } from "../real_processes/helpers/security.ts";
-import { COMMANDS, isRead, linesOf, MIXES, READ_ANY, takesValue } from "./linearizable_commands.ts";
+import {
+  COMMANDS,
+  isRead,
+  linesOf,
+  MIXES,
+  READ_ANY,
+  type RecordedCommand,
+  takesValue,
+} from "./linearizable_commands.ts";
 import type { RecordedCall } from "./porcupine.ts";
 
 /** How long each of a node's clients waits for a reply. An impatient client leaves late commands in a paused node. */
 const TIMEOUTS_MS = [1_000, 1_000, 15_000, 15_000];
 /** A client pauses this long after a failure. */
-const AGAIN_MS = 50;
+export const AGAIN_MS = 50;
 const HOT_KEYS = 3;
 const COLD_KEYS = 30;
 /** A hot key turns cold after about this many calls. */
 const CALLS_PER_ROTATION = 40;
 /** A key is retired after this many calls, or this many calls in doubt. */
-const MAX_CALLS = 1_000;
-const MAX_DOUBTS = 3;
+export const MAX_CALLS = 1_000;
+export const MAX_DOUBTS = 3;
 /** The share of calls that read one of the keys that were retired last. */
 const RETIRED_SHARE = 0.05;
 /** So many keys measure progress. Every node of a small cluster probably leads one of them. */
@@ -38,14 +46,14 @@ const CONNECT_MS = 1_000;
 interface UsedKey {
   readonly name: string;
   /** The commands for its usual type. */
-  readonly mix: readonly RecordedCall["command"][];
+  readonly mix: readonly RecordedCommand[];
   calls: number;
   doubts: number;
 }
 
 /** Says what a reply means for the history. `answer` is undefined if no reply came. */
 export function interpret(
-  command: RecordedCall["command"],
+  command: RecordedCommand,
   answer: Answer | undefined,
 ): Pick<RecordedCall, "reply"> | "failed" {
   const parts = answer === undefined ? ["-TIMEOUT"] : partsOf(answer);
@@ -125,7 +133,7 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   /** Makes one call and records it. Returns whether it was answered. */
-  async #call(line: Line, client: number, key: UsedKey, command: RecordedCall["command"]): Promise<boolean> {
+  async #call(line: Line, client: number, key: UsedKey, command: RecordedCommand): Promise<boolean> {
     if (!await line.open()) return false;
     const argument = this.#argumentOf(command);
     const lines = linesOf(command, key.name, argument);
@@ -146,7 +154,7 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   /** Values are numbers, so that INCR can follow any command. They are far apart, so that a reply names its cause. */
-  #argumentOf(command: RecordedCall["command"]): string {
+  #argumentOf(command: RecordedCommand): string {
     if (command === "APPEND") return `${10 + this.#written++ % 90}`;
     return takesValue(command) ? `${++this.#written}000` : "";
   }

@@ -65,6 +65,12 @@ const RIGHT: Readonly<Record<string, readonly Row[]>> = {
     ["LPOP", "", "13"],
     ["MULTI GET HMGET ZRANGE LRANGE", "", "nil,nil,nil,,"],
   ],
+  "transactions": [
+    ["transaction", "0? 0=5 1+1", "1"],
+    ["transaction", "0?5 0= 2=7", null],
+    ["transaction", "0?4 1=9", null],
+    ["transaction", "0> 1> 2>", "nil,1,7"],
+  ],
   "overlapping": [["INCR", "", "2", 0, 9], ["INCR", "", "1", 1, 8]],
   "doubt-late": [["SET", "1", null], ["GET", "", "nil"], ["GET", "", "1"]],
   "doubt-never": [["INCR", "", null], ["GET", "", "nil"]],
@@ -78,6 +84,9 @@ const WRONG: Readonly<Record<string, readonly Row[]>> = {
   "two-types": [["HSET", "1", "1", 0, 9], ["ZADD", "2", "1", 1, 8]],
   "over-limit": [["ZADD", "1", "1"], ["EVAL limit", "2", "1", 10, 19], ["EVAL limit", "3", "1", 11, 18]],
   "split-multi": [["MULTI INCR INCR", "", "1,3", 0, 9], ["INCR", "", "2", 1, 8]],
+  "half-seen": [["transaction", "0=1 1=1", "", 0, 9], ["transaction", "0> 1>", "1,nil", 1, 8]],
+  "half-done": [["transaction", "0=1 1=1", null], ["transaction", "0>", "1"], ["transaction", "1>", "nil"]],
+  "write-skew": [["transaction", "0? 1=1", "", 0, 9], ["transaction", "1? 0=2", "", 1, 8]],
   "stale-read": [["SET", "1", "OK"], ["GETSET", "2", "1"], ["GET", "", "1"]],
   "lost-append": [["APPEND", "1", "1"], ["APPEND", "2", "1"]],
   "doubt-twice": [["INCR", "", null], ["GET", "", "2"]],
@@ -89,7 +98,7 @@ Deno.test("Porcupine accepts right histories, and wrong ones are refused and sav
   using porcupine = await Porcupine.build();
   using scratch = new Scratch();
   const verdicts = await porcupine.check(historyOf({ ...RIGHT, ...WRONG }), scratch.path);
-  assertEquals(verdicts, { keys: 17, wrong: Object.keys(WRONG), undecided: [] });
+  assertEquals(verdicts, { keys: 21, wrong: Object.keys(WRONG), undecided: [] });
   assertEquals(JSON.parse(Deno.readTextFileSync(`${scratch.path}/history.json`)), historyOf(WRONG));
   assertEquals([...Deno.readDirSync(scratch.path)].filter(({ name }) => name.endsWith(".html")).length, 3);
 
@@ -122,27 +131,34 @@ Deno.test("a write without a certain outcome is in doubt, and a refused call is 
   ]);
 });
 
-Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or has too few answers", () => {
+Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or has too few answers or commits", () => {
   const run = { scenario: "kill", nodes: 3, seconds: 60, flags: [], directory: "saved" } as const;
-  const counts = { answered: 1_200, failed: 0, inDoubt: 0, keys: 9, longestStallMs: 0 };
+  const counts = { answered: 1_200, failed: 0, inDoubt: 0, committed: 10, keys: 9, longestStallMs: 0 };
   const good: LinearizableOutcome = { ...counts, wrong: [], undecided: [], faults: ["kill"], error: null };
   assertEquals(problemsOfRun(run, good), []);
-  const failures = [{ wrong: ["a"] }, { undecided: ["a"] }, { error: "x" }, { faults: [] }, {
-    answered: 1_199,
-  }];
+  const failures = [
+    { wrong: ["a"] },
+    { undecided: ["a"] },
+    { error: "x" },
+    { faults: [] },
+    { committed: 9 },
+    {
+      answered: 1_199,
+    },
+  ];
   for (const failure of failures) {
     assertEquals(problemsOfRun(run, { ...good, ...failure }).length, 1, JSON.stringify(failure));
   }
 });
 
 Deno.test(
-  "real processes: Porcupine finds the Redis port linearizable while a link is cut",
+  "real processes: Porcupine finds Redis commands and transactions linearizable while a link is cut",
   { ignore },
   async () => {
     const world = new CliWorld();
     const code = await main(["linearizable", "--scenarios", "cut", "--seconds", "1"], world);
     assert(code === 0, world.stdout + world.stderr);
-    assertMatch(world.stdout, /\ncut +\d+ +\d+ +\d+ +\d+ +1 cut .* linearizable\n/);
+    assertMatch(world.stdout, /\ncut +\d+ +\d+ +\d+ +\d+ +\d+ +1 cut .* linearizable\n/);
   },
 );
 

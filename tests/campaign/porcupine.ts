@@ -1,6 +1,7 @@
 /**
  * Lets Porcupine (github.com/anishathalye/porcupine) decide whether a history is linearizable. We did not write this
- * checker, so it does not share our mistakes. `porcupine/commands.go` tells it what the commands mean.
+ * checker, so it does not share our mistakes. `porcupine/commands.go` and `porcupine/transactions.go`
+ * tell it what the calls mean.
  */
 
 import { fileURLToPath } from "node:url";
@@ -11,10 +12,10 @@ import { isRead, type RecordedCommand } from "./linearizable_commands.ts";
 export interface RecordedCall {
   /** The number of the client, from 0. */
   readonly client: number;
-  /** The key, which must be fit for a file name. It is absent when the history begins. */
+  /** The key, or the group of keys of a transaction. It must be fit for a file name, and is absent at first. */
   readonly key: string;
-  readonly command: RecordedCommand;
-  /** The value to write or to append; empty for the other commands. */
+  readonly command: RecordedCommand | "transaction";
+  /** The value to write or to append, or the steps of a transaction; empty for the other commands. */
   readonly argument: string;
   /** Whole microseconds on one clock for all clients: before the call was sent, and after it had ended. */
   readonly startUs: number;
@@ -75,7 +76,9 @@ export class Porcupine implements Disposable {
     const byKey = Map.groupBy(calls, ({ key }) => key);
     // A long history does not fit in one string.
     const parts = byKey.values().map((part) =>
-      JSON.stringify(part.map((call) => ({ ...call, isRead: isRead(call.command) })))
+      JSON.stringify(
+        part.map((call) => ({ ...call, isRead: call.command !== "transaction" && isRead(call.command) })),
+      )
     );
     const said = await output(this.#program, [`${limitMs}ms`, directory], parts);
     const verdicts: Record<string, string> = JSON.parse(said);

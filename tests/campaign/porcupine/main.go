@@ -1,5 +1,6 @@
-// This program lets Porcupine decide whether a history of Redis commands is linearizable. It supplies only the
-// meaning of the commands on one key (commands.go). porcupine.ts runs it, and describes the history.
+// This program lets Porcupine decide whether a history is linearizable. It supplies only the meaning of Redis commands
+// on one key (commands.go), and of transactions on a group of keys (transactions.go). porcupine.ts runs it, and
+// describes the history.
 //
 // Arguments: the time limit for each key, such as 30s, and a directory for pictures. The standard input is the history
 // as one JSON array for each key. The standard output is one JSON object with the verdict for each key.
@@ -35,6 +36,8 @@ type call struct {
 
 type fencedState struct {
 	value state
+	// A group of keys has this state instead of a value.
+	keys group
 	// The latest start of an acknowledged write. A call that was reported as in doubt before then has no effect any more.
 	lastWriteUs int64
 }
@@ -43,6 +46,10 @@ var model = porcupine.Model{
 	Init: func() any { return fencedState{} },
 	Step: func(before, input, _ any) (bool, any) {
 		c, s := input.(call), before.(fencedState)
+		if c.Command == "transaction" {
+			reply, next := transact(s.keys, c.Argument)
+			return c.Reply == nil || *c.Reply == reply, fencedState{keys: next}
+		}
 		if c.IsReported && c.EndUs < s.lastWriteUs {
 			return true, s
 		}
@@ -50,7 +57,7 @@ var model = porcupine.Model{
 			s.lastWriteUs = c.StartUs
 		}
 		reply, next := execute(s.value, c.Command, c.Argument)
-		return c.Reply == nil || *c.Reply == reply, fencedState{next, s.lastWriteUs}
+		return c.Reply == nil || *c.Reply == reply, fencedState{value: next, lastWriteUs: s.lastWriteUs}
 	},
 	DescribeOperation: func(input, _ any) string {
 		c, reply := input.(call), "?"
