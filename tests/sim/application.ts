@@ -10,6 +10,7 @@ import type { ClientOperation } from "./checkers/history.ts";
 import { planTakeBack } from "./plans/habits.ts";
 import { keysOf, listedPrefixOf, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
+import { TransactionCaller } from "./transaction_caller.ts";
 import type { Caller } from "./workload.ts";
 
 /** A simulated application: one client, and what is needed to make its calls on schedule. */
@@ -79,6 +80,11 @@ function makeCall(
   const asked = { ...call, timeoutMs: plan.timeoutMs };
   if (kind === "get") return caller.get(key, asked);
   if (kind === "atomic") return caller.atomic!.call(call.verb!, key, call);
+  if (kind === "transaction") {
+    const parts = call.parts!.map((part) => ({ ...part, key: keysOf(plan)[part.key]! }));
+    const transactions = new TransactionCaller(caller.atomic!);
+    return call.isFunction ? transactions.transact(parts, call) : transactions.call(parts, call);
+  }
   if (kind === "list") return caller.list({ query: { prefix: listedPrefixOf(plan) }, ...asked });
   if (kind === "expire") return caller.expire(key, asked);
   if (kind === "add") return caller.add(key, caller.nextAmount(), asked);

@@ -25,7 +25,7 @@ import { typeOf, uniqueValue } from "./plans/key_types.ts";
 import { REDIS_TIMEOUT_MS, type RedisStrings } from "./redis_strings.ts";
 
 /** The state in which a client last saw a key. The client's next compare-and-set expects this state. */
-interface Seen {
+export interface Seen {
   /** The id of the call that observed this state. */
   readonly id: number;
   readonly context: Uint8Array;
@@ -70,7 +70,7 @@ function padded({ key, id, value }: ClientOperation, sizeBytes: number): string 
 }
 
 /** Returns the values of a read as the history records them. For an `overwritten` key, that is only the winner. */
-function textsOf(key: string, found: GetResult): string[] {
+export function textsOf(key: string, found: GetResult): string[] {
   if (typeOf(key) !== "overwritten") return found.texts();
   const { winner, isDeleted } = found.ranking;
   return isDeleted ? [] : found.texts().slice(winner, winner + 1);
@@ -107,6 +107,11 @@ export class AtomicCaller {
   /** Remembers the result of the read `id`, so that the next compare-and-set of the key expects that value. */
   remember(key: string, id: number, found: GetResult): void {
     this.#seen.set(key, { id, context: found.context, expected: [textsOf(key, found)[0] ?? null] });
+  }
+
+  /** Returns the state in which this client has last seen the key; undefined if it never has. */
+  lastSeen(key: string): Seen | undefined {
+    return this.#seen.get(key);
   }
 
   /**
@@ -215,7 +220,7 @@ export class AtomicCaller {
  * Returns the kind of plain (non-atomic) call that has the same effect as `verb`. On keys that get both atomic and
  * plain writes, the checkers treat an atomic call as this plain call.
  */
-function asPlainCall(verb: AtomicVerb, value: string | null): Pick<Call, "kind" | "adds"> {
+export function asPlainCall(verb: AtomicVerb, value: string | null): Pick<Call, "kind" | "adds"> {
   if (verb === "APPEND") return { kind: "put", adds: true };
   if (verb === "compareAndSet") return { kind: value === null ? "del" : "put" };
   return { kind: verb === "get" ? "get" : "expire" };

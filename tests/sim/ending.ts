@@ -5,7 +5,7 @@
 
 import { LIMITS } from "../../storage/util/limits.ts";
 import { FEW } from "./checkers/ending_checkers.ts";
-import { isTermKey } from "../../actors/dynamo/object/stored_key.ts";
+import { isInternalKey } from "../../actors/dynamo/object/stored_key.ts";
 import { hasLoss, lossPath } from "../../actors/node/lost_data.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
@@ -15,13 +15,15 @@ import type { Engine } from "../../storage/engine/engine.ts";
 import type { Ending, NodeView, ReplicaState, TreeState } from "./checkers/checkers.ts";
 import { hasMetConflict } from "./checkers/conflicts.ts";
 import { contentOf } from "./checkers/ending_checkers.ts";
-import type { PortViews } from "./checkers/evidence.ts";
+import type { Leftovers, PortViews } from "./checkers/evidence.ts";
 import { untilExpired } from "./checkers/expired.ts";
 import type { History } from "./checkers/history.ts";
+import { CLOSING_KEYS, entriesOf, findLeftovers } from "./leftovers.ts";
 import { PAST_KEYS } from "./past.ts";
 import { isLinearizable, keysOf, listedPrefixOf, typeOf } from "./plans/key_types.ts";
 import type { Plan } from "./plans/plan.ts";
 import { type RedisStrings, stringsOf } from "./redis_strings.ts";
+import { TransactionCaller } from "./transaction_caller.ts";
 import { Caller } from "./workload.ts";
 
 const FINAL_TIMEOUT_MS = 10_000;
@@ -61,6 +63,9 @@ export async function endingOf(
   await rebalanceIfNeeded(plan, cluster, clients[0]!);
   await untilHintsAreBack(cluster, clients);
   const { quorum: { n } } = await clients[0]!.admin("clusterState", {});
+  const hasTransactions = plan.clients.flat().some(({ kind }) => kind === "transaction");
+  const leftovers = hasTransactions && await leftoversOf(plan, cluster, history, clients, stores);
+  const keys = [...keysOf(plan), ...hasTransactions ? CLOSING_KEYS : [], "last"];
   const trees = judgesTrees && await treesOf(clients, (ms) => cluster.sleep(ms));
   await untilExpired(plan, cluster, history, clients[0]!);
   // Wait for tombstone collection only if anti-entropy is expected to work. Without it, replicas may stay different,
@@ -74,7 +79,7 @@ export async function endingOf(
   for (const [index, client] of clients.entries()) {
     const strings = stringsOf(plan, cluster, () => [client.address], index);
     const caller = new Caller(`final${index}`, client, history, plan.quorum, strings);
-    for (const key of [...keysOf(plan), "last"]) {
+    for (const key of keys) {
       const verb = typeOf(key) === "anytype" ? "MULTI reads" : index % 2 ? "get" : "GET";
       const isAtomic = isLinearizable(key) || typeOf(key) === "overwritten";
       const read = isAtomic
@@ -93,10 +98,9 @@ export async function endingOf(
   // Wait for tombstone collection again. The expirer may just have cleared the value of a `set` that was superseded by
   // a delete, and that creates a new tombstone.
   if (judgesTrees) await untilCollected(cluster, clients);
-  // Turn off the simulated read latency, so that the scans below do not block the nodes.
-  for (const name of cluster.simulation!.machines) cluster.simulation!.disk(name).readMs = 0;
+  turnOffReadLatency(cluster);
   const replicas = (await Promise.all(
-    [...keysOf(plan), "last"].map((key) => replicaStates(cluster, clients[0]!, key)),
+    keys.map((key) => replicaStates(cluster, clients[0]!, key)),
   )).flat();
   let nodes = await Promise.all(
     clients.map((client) => viewOf(client, stores.get(cluster.indexOf(client.address)))),
@@ -114,7 +118,31 @@ export async function endingOf(
     }));
   }
   await Promise.all(clients.map((client) => client.close()));
-  return { nodes, replicas, ports, ...(trees && { trees }) };
+  return { nodes, replicas, ports, ...(trees && { trees }), ...(leftovers && { leftovers }) };
+}
+
+/** Keeps the simulator's own scans of the stores from blocking the nodes. */
+function turnOffReadLatency({ simulation }: Cluster): void {
+  for (const name of simulation!.machines) simulation!.disk(name).readMs = 0;
+}
+
+function leftoversOf(
+  plan: Plan,
+  cluster: Cluster,
+  history: History,
+  clients: readonly Client[],
+  stores: ReadonlyMap<number, Engine>,
+): Promise<Leftovers> {
+  turnOffReadLatency(cluster);
+  const { atomic } = new Caller(
+    "closing",
+    clients[0]!,
+    history,
+    plan.quorum,
+    stringsOf(plan, cluster, () => [], 0),
+  );
+  const storesOfMembers = () => clients.map(({ address }) => stores.get(cluster.indexOf(address))!);
+  return findLeftovers(cluster, new TransactionCaller(atomic!), storesOfMembers);
 }
 
 /**
@@ -294,24 +322,12 @@ async function viewOf(client: Client, store: Engine | undefined): Promise<NodeVi
 }
 
 /**
- * Counts the keys that the workload has written. Skips the internal key that stores a partition leader's term, and the
+ * Counts the keys that the workload has written. Skips the internal keys of terms and ledgers, and the
  * keys that existed before the workload began (`past.ts`).
  */
 function keysIn(store: Engine): number {
-  let keys = 0;
-  for (const partition of store.partitions()) {
-    let after: Uint8Array | undefined;
-    for (let done = false; !done;) {
-      const bounds = { partition, limit: 100, limitBytes: 1 << 20, ...(after && { after }) };
-      const page = store.scan({ ...bounds, onDamaged: () => {} }); // unreadable records do not count
-      keys += page.entries.filter(({ key }) =>
-        !isTermKey(key) && !PAST_KEYS.includes(decodeUtf8(key))
-      ).length;
-      after = page.entries.at(-1)?.key;
-      done = page.done || after === undefined;
-    }
-  }
-  return keys;
+  const isCounted = (key: Uint8Array) => !isInternalKey(key) && !PAST_KEYS.includes(decodeUtf8(key));
+  return entriesOf(store).filter(({ key }) => isCounted(key)).toArray().length;
 }
 
 /**

@@ -9,8 +9,8 @@ import { brief, type ClientOperation, describe } from "./history.ts";
 import { WRONG_TYPE } from "./redis_model.ts";
 
 /**
- * Checks that a compare-and-set or a WATCH transaction is refused only if the key may have been written, or may have
- * expired, since the caller read it. In particular, a read by another client must never cause a refusal.
+ * Checks that a compare-and-set, a check or a WATCH transaction is refused only if the key may have been written, or
+ * may have expired, since the caller read it. Neither a read nor an aborted transaction may cause a refusal.
  * `siblingsAreConcurrent` checks likewise that reads do not affect plain writes.
  */
 export function refusalsHaveCauses(
@@ -18,7 +18,8 @@ export function refusalsHaveCauses(
 ): Violation[] {
   return atomicCallsByKey(operations).flatMap((calls) => {
     const writes = calls.filter((call) => call.outcome !== "failed" && !isRead(call) && !isQuiet(call));
-    return calls.filter(isQuiet).flatMap((refused) => {
+    return calls.filter((call) => isQuiet(call) || call.hasFailedCheck).flatMap((refused) => {
+      if (isRead(refused) && !refused.hasFailedCheck) return [];
       const seen = refused.verb === "WATCH" ? refused : calls.find(({ id }) => id === refused.context);
       if (seen === undefined) return [];
       const isCause = (write: ClientOperation) => {

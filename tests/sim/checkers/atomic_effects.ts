@@ -4,9 +4,11 @@ import { typeOf } from "../plans/key_types.ts";
 import { type ClientOperation, WRITTEN } from "./history.ts";
 import { hasWrittenNothing, isStepVerb, onlyRead, STEPS } from "./redis_model.ts";
 
-/** Groups the calls on linearizable keys (those that get only atomic calls) by key. */
+/** Groups the calls on linearizable keys (those that get only atomic calls) by key, except for tallies. */
 export function atomicCallsByKey(operations: readonly ClientOperation[]): ClientOperation[][] {
-  const calls = operations.filter(({ kind, key }) => kind === "atomic" && typeOf(key) !== "overwritten");
+  const calls = operations.filter(({ kind, key }) =>
+    kind === "atomic" && !["overwritten", "tally"].includes(typeOf(key)!)
+  );
   return [...Map.groupBy(calls, ({ key }) => key).values()];
 }
 

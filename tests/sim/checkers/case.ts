@@ -5,6 +5,7 @@ import { amountsIn, originsOf, typeOf } from "../plans/key_types.ts";
 import type { Evidence } from "./evidence.ts";
 import { KeyHistory } from "./key_history.ts";
 import { withListingsAsReads } from "./listings.ts";
+import { isSerializable } from "./transactions.ts";
 
 /** The evidence of one history, plus derived values that several checkers need. */
 export interface Case extends Evidence {
@@ -41,7 +42,9 @@ export function caseOf(evidence: Evidence, strict = false): Case {
 function byKey(operations: readonly ClientOperation[]): Map<string, ClientOperation[]> {
   const keys = Map.groupBy(withListingsAsReads(operations), ({ key }) => key);
   for (const [key, some] of keys) {
-    if (typeOf(key) === "counter") {
+    if (isSerializable(key)) {
+      keys.set(key, some.filter(({ kind }) => kind === "atomic")); // `serializable.ts` judges the plain reads
+    } else if (typeOf(key) === "counter") {
       keys.set(
         key,
         some.map((operation) => ({

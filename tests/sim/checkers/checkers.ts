@@ -34,12 +34,14 @@ import {
   replicasHoldWhatIsRead,
   ringIsAgreed,
   tombstonesGo,
+  transactionsLeaveNothing,
   treesAgree,
 } from "./ending_checkers.ts";
 import type { Evidence, Sentence, Violation } from "./evidence.ts";
 import { atomicCallsAreLinearizable } from "./linearizable.ts";
 import { listingsKeepToTheirQueries } from "./listings.ts";
 import { changesUndoNoOverwrite, racesLeaveNoSiblings } from "./overwrites.ts";
+import { transactionsAreSerializable } from "./serializable.ts";
 
 export type { Ending, Evidence, NodeView, ReplicaState, TreeState, Violation } from "./evidence.ts";
 
@@ -50,8 +52,10 @@ type Checker = (evidence: Case) => Violation[];
 const SENTENCES: readonly (readonly [Sentence, readonly Checker[]])[] = [
   // An acknowledged write is on two disks. In addition, `durability.ts` inspects the simulated disks directly.
   [1, [acknowledgedWritesAreKept]],
-  // Atomic calls and Redis commands are linearizable, also together with prompt `set`s and `delete`s.
+  // Atomic calls and Redis commands are linearizable, also together with prompt `set`s and `delete`s. Together with
+  // transactions, they are strictly serializable.
   [2, [
+    transactionsAreSerializable,
     atomicCallsAreLinearizable,
     refusalsHaveCauses,
     conflictsHaveCauses,
@@ -90,6 +94,7 @@ const SOUNDNESS: readonly Checker[] = [
   nodesAreSound,
   nothingPilesUp,
   tombstonesGo,
+  transactionsLeaveNothing,
 ];
 
 /** Runs all checkers on one history, and returns the violations that they find. */

@@ -6,7 +6,7 @@
 import { describe } from "./history.ts";
 import { isLinearizable, typeOf } from "../plans/key_types.ts";
 import type { Case } from "./case.ts";
-import type { NodeView, ReplicaState, Violation } from "./evidence.ts";
+import type { Ending, NodeView, ReplicaState, Violation } from "./evidence.ts";
 
 /** The states that a healthy node reports. It is under-replicated if the cluster has fewer than N members. */
 const SERVING = "serving";
@@ -261,6 +261,19 @@ export function tombstonesGo({ ending: { nodes, replicas, trees } }: Case): Viol
     })),
     ...left.map((replica) => ({ checker, key: replica.key, detail: inWords(replica) })),
   ];
+}
+
+/** A ledger may list this many attempts of one coordinator. Those that were in flight at a crash stay for ever. */
+export const MAX_LEDGER_ENTRIES = 16;
+
+/** Checks that no key stays held although nobody reads it, and that the ledgers forget finished transactions. */
+export function transactionsLeaveNothing(
+  { ending }: { readonly ending: Pick<Ending, "leftovers"> },
+): Violation[] {
+  const { heldKeys = [], ledgerEntries = 0 } = ending.leftovers ?? {};
+  const held = heldKeys.map((key) => ({ checker: "a key stays held", key, detail: key }));
+  if (ledgerEntries <= MAX_LEDGER_ENTRIES) return held;
+  return [...held, { checker: "a ledger grows", detail: `${ledgerEntries} attempts of one coordinator` }];
 }
 
 type Counted = readonly [actor: string, counter: number];

@@ -90,6 +90,14 @@ export interface PortViews {
   readonly redis: readonly string[];
 }
 
+/** What transactions have left in the stores, once the cluster has had time to resolve all intents. */
+export interface Leftovers {
+  /** The keys of which a replica has an intent. */
+  readonly heldKeys: readonly string[];
+  /** The largest number of attempts that a ledger lists for one run of a coordinator. */
+  readonly ledgerEntries: number;
+}
+
 /** The final state of the cluster, collected after all faults have healed. */
 export interface Ending {
   /**
@@ -99,6 +107,8 @@ export interface Ending {
   readonly trees?: readonly TreeState[];
   /** What the native port and the Redis port return for each key that only atomic calls have written. */
   readonly ports?: readonly PortViews[];
+  /** Absent if the history has no transactions. */
+  readonly leftovers?: Leftovers;
   /** What each member reports about itself and the cluster. */
   readonly nodes: readonly NodeView[];
   /** Every replica's copy of every key. */

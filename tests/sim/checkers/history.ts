@@ -84,6 +84,13 @@ export interface ClientOperation {
    * absent). For WATCH: the replies to the reads that the client made between WATCH and MULTI.
    */
   expected?: readonly (string | null)[];
+  /**
+   * Set if the call is what a transaction does to one of its keys: the id of the call for its first key (see
+   * `../transaction_caller.ts`).
+   */
+  readonly transaction?: number;
+  /** Whether the call's transaction was refused because of the check of this key. */
+  hasFailedCheck?: boolean;
   /** The key, or the tag of a listing. */
   readonly key: string;
   /** The value that the call writes, or null if it writes none. No two puts of a history write the same value. */
@@ -185,6 +192,7 @@ export type Call =
       | "startMs"
       | "verb"
       | "expected"
+      | "transaction"
       | "query"
       | "earlier"
     >
@@ -268,6 +276,7 @@ export function describe(operation: ClientOperation): string {
 function termsOf(operation: ClientOperation): string {
   const { context, asked, sloppy, saidSloppy, ttlMs, hasBadContext, query, earlier } = operation;
   const terms = [
+    ...(operation.transaction === undefined ? [] : [`in transaction ${operation.transaction}`]),
     ...(query === undefined ? [] : [`listing ${JSON.stringify({ ...query, after: earlier?.lastKey })}`]),
     ...(asked > 0 ? ["replacing all"] : context === null ? [] : [`having read #${context}`]),
     ...(hasBadContext ? ["with a bad context"] : []),

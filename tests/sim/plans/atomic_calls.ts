@@ -124,9 +124,10 @@ export function drawStartMs(roundMs: number, random: SimulatedRandom): number {
   return Math.max(0, Math.round(roundMs - random.between(0, TOGETHER_MS)));
 }
 
-type DrawnCall = Pick<PlannedCall, "kind"> & Partial<PlannedCall>;
+export type DrawnCall = Pick<PlannedCall, "kind"> & Partial<PlannedCall>;
 
-function plainCalls(random: SimulatedRandom): DrawnCall[] {
+/** Plans a `put` or a delete, often with the context of a read before it. */
+export function plainCalls(random: SimulatedRandom): DrawnCall[] {
   const write = { kind: random.chance(0.1) ? "del" : "put", sloppy: random.chance(0.5) } as const;
   return random.chance(0.6) ? [{ kind: "get" }, { ...write, informed: true }] : [write];
 }

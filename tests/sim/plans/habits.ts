@@ -80,6 +80,9 @@ export function planTakeBack(call: PlannedCall, type: KeyType | undefined): Plan
   const { atMs, key, kind, verb, sloppy } = call;
   const base = { atMs, key, kind, informed: false, quorum: 0, sizeBytes: 0 };
   if (kind === "expire") return base;
+  if (kind === "transaction") {
+    return type === "account" || type === "overwritten" ? { ...base, kind: "atomic", verb: "SET" } : null;
+  }
   // Delete a counter instead of overwriting it, because each write uses up one of a limited number of powers of ten.
   if (type === "counter") return { ...base, kind: "del" };
   if (verb === undefined) return { ...base, kind: "put", ...(sloppy !== undefined && { sloppy }) };

@@ -10,6 +10,8 @@
  * - A `shared` key gets both atomic and non-atomic writes.
  * - An `overwritten` key gets atomic calls, `set` and `delete`, and must be linearizable until a fault disturbs a `set`
  *   or `delete`.
+ * - An `account` gets transactions, atomic calls and plain reads. A `tally` is only incremented by transactions, and
+ *   read. The transactions and atomic calls of all these keys must be strictly serializable.
  *
  * Reading a counter returns only a number. To reveal which writes the number contains, each write adds or sets a
  * different power of ten. Each digit then tells how often one write was applied: 1011 contains the first, second and
@@ -28,6 +30,8 @@ export const KEY_TYPES = [
   "shared",
   "anytype",
   "overwritten",
+  "account",
+  "tally",
 ] as const;
 
 /** One of {@link KEY_TYPES}. */
@@ -61,7 +65,7 @@ export function typeOf(name: string): KeyType | undefined {
 
 /** Whether a key gets only atomic calls, so that its history must be linearizable. */
 export function isLinearizable(name: string): boolean {
-  return ["register", "number", "anytype"].includes(typeOf(name)!);
+  return ["register", "number", "anytype", "account", "tally"].includes(typeOf(name)!);
 }
 
 /** The spacing of the values written to a `number` key. It is so wide that increments never reach the next value. */

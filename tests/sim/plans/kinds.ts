@@ -17,6 +17,7 @@ import type { Plan } from "./plan.ts";
 import { withSessions } from "./sessions.ts";
 import { withBursts, withLargeValues, withManyPages } from "./storage_kinds.ts";
 import { withTinyLimits } from "./tiny_limits.ts";
+import { withTransactions, withTransactionsAndPlainWrites } from "./transactions.ts";
 import { withTwoLosers } from "./two_losers.ts";
 import { withTypes } from "./typed_calls.ts";
 import { withZones } from "./zones.ts";
@@ -38,6 +39,8 @@ export const KIND_NAMES = [
   "lists",
   "machines",
   "overwrites",
+  "transactions",
+  "intents",
 ] as const;
 
 /** One of {@link KIND_NAMES}. */
@@ -95,6 +98,14 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
     what: "atomic calls race with set and delete, and must not undo them",
     adjust: withOverwrites,
   },
+  transactions: {
+    what: "transactions race with atomic calls and reads, and must be strictly serializable",
+    adjust: withTransactions,
+  },
+  intents: {
+    what: "plain writes meet the keys that transactions hold",
+    adjust: withTransactionsAndPlainWrites,
+  },
 };
 
 /**
@@ -102,6 +113,8 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
  * kinds in the order of these constants, so each later share applies only to the histories that remain.
  */
 const MACHINES_EVERY = 4;
+/** One in this many of the remaining histories tests transactions. A third of these have plain writes, too. */
+const TRANSACTIONS_EVERY = 6;
 /** One in this many of the remaining histories tests atomic calls. */
 const ATOMIC_EVERY = 6;
 /** One in this many of the remaining histories tests counters and Redis strings. */
@@ -124,6 +137,9 @@ const USUAL: readonly KindName[] = ["options", "pages", "bursts", "large", "oper
 /** Chooses a random kind of history. Used when the user has not specified one. */
 export function drawKind(random: SimulatedRandom): KindName {
   if (random.fork("machines").integer(MACHINES_EVERY) === 0) return "machines";
+  if (random.fork("several keys share").integer(TRANSACTIONS_EVERY) === 0) {
+    return random.fork("plain writes").integer(3) === 0 ? "intents" : "transactions";
+  }
   if (random.fork("atomic").integer(ATOMIC_EVERY) === 0) return "atomic";
   if (random.fork("types").integer(TYPES_EVERY) === 0) return "types";
   if (random.fork("losers").integer(LOSERS_EVERY) === 0) return "losers";

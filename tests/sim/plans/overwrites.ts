@@ -29,7 +29,7 @@ const WRITES: readonly AtomicVerb[] = [
 ];
 const READS: readonly AtomicVerb[] = ["GET", "get"];
 /** These histories have no faults of the clocks, because the guarantee is only as accurate as the clocks. */
-const CLOCK_FAULTS: ReadonlySet<FaultKind> = new Set(["clock-skew", "clock-jump", "clock-drift"]);
+export const CLOCK_FAULTS: ReadonlySet<FaultKind> = new Set(["clock-skew", "clock-jump", "clock-drift"]);
 
 /** Replaces the calls of a plan with rounds in which each client writes and then reads. R and W become majorities. */
 export function withOverwrites(plan: Plan, random: SimulatedRandom): Plan {

@@ -16,6 +16,17 @@ import type { KeyType } from "./key_types.ts";
 import { drawKind, type KindName, KINDS } from "./kinds.ts";
 import { withPast } from "./past.ts";
 
+/** What a transaction does to one key. A transaction whose parts neither check nor write reads their keys. */
+export interface PlannedPart {
+  /** The index of the key among the plan's keys. */
+  readonly key: number;
+  /** Whether the key must still be as the client has last seen it, or absent if it has never seen it. */
+  readonly isChecked?: boolean;
+  readonly write?: "set" | "delete" | "increment";
+  /** The time to live of the value that is set. */
+  readonly ttlMs?: number;
+}
+
 /** One call of a client. */
 export interface PlannedCall {
   /**
@@ -23,7 +34,11 @@ export interface PlannedCall {
    */
   readonly atMs: number;
   /** The kind of call. `add` increments a counter, and `expire` changes when a string or a counter expires. */
-  readonly kind: "get" | "put" | "del" | "add" | "list" | "expire" | "atomic";
+  readonly kind: "get" | "put" | "del" | "add" | "list" | "expire" | "atomic" | "transaction";
+  /** The parts of a transaction, one for each key. `key` is that of the first part. */
+  readonly parts?: readonly PlannedPart[];
+  /** Whether the transaction is a function for `transact`, which reads the checked keys, and cannot increment. */
+  readonly isFunction?: boolean;
   /** The command or method to call, if `kind` is "atomic". */
   readonly verb?: AtomicVerb;
   /** Whether a compare-and-set deletes the key. */
@@ -240,4 +255,9 @@ export function isFair({ kind, quorum, members, faults, zones }: Plan): boolean 
 /** The number of calls in a plan. */
 export function callsOf({ clients }: Plan): number {
   return clients.reduce((sum, calls) => sum + calls.length, 0);
+}
+
+/** The indexes of the keys that a call uses. */
+export function keysUsedBy({ key, parts = [] }: PlannedCall): number[] {
+  return [key, ...parts.map((part) => part.key)];
 }

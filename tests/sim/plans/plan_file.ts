@@ -21,7 +21,7 @@ import { counted } from "../../../cli/common/paint.ts";
 import { ATOMIC_VERBS } from "../checkers/history.ts";
 import { KEY_TYPES } from "./key_types.ts";
 import { KIND_NAMES } from "./kinds.ts";
-import { callsOf, type Plan } from "./plan.ts";
+import { callsOf, keysUsedBy, type Plan } from "./plan.ts";
 
 /** The largest number of machines in a plan. */
 export const MAX_NODES = 16;
@@ -39,6 +39,13 @@ const ms = integer(0, MAX_MS);
 const limit = optional(integer(1, 1 << 30));
 
 const name = text(100);
+
+const part = exact({
+  key: integer(0, 999),
+  isChecked: optional(flag),
+  write: optional(oneOf("set", "delete", "increment")),
+  ttlMs: optional(integer(1, MAX_TTL_MS)),
+});
 
 const plan = exact({
   seed: integer(0),
@@ -77,7 +84,9 @@ const plan = exact({
     list(
       exact({
         atMs: ms,
-        kind: oneOf("get", "put", "del", "add", "list", "expire", "atomic"),
+        kind: oneOf("get", "put", "del", "add", "list", "expire", "atomic", "transaction"),
+        parts: optional(list(part, 1_000)),
+        isFunction: optional(flag),
         verb: optional(oneOf(...ATOMIC_VERBS)),
         deletes: optional(flag),
         query: optional(
@@ -145,11 +154,14 @@ export function readPlan(text: string): Plan {
     if (read.zones && read.roundTripsMs) throw new Error("zones: roundTripsMs gives each node its zone");
     faultsOf(read.nodes)(read.faults, "faults");
     for (const calls of read.clients) {
-      const key = calls.findIndex((call) => call.key >= read.keys);
+      const key = calls.flatMap(keysUsedBy).find((key) => key >= read.keys);
       if (calls.some(({ kind, verb }) => kind === "atomic" && (!verb || !read.types))) {
         throw new Error("an atomic call needs a verb, and a plan with types");
       }
-      if (key >= 0) throw new Error(`key ${calls[key]!.key} of ${read.keys} keys`);
+      if (calls.some(({ kind, parts }) => kind === "transaction" && (!parts?.length || !read.types))) {
+        throw new Error("a transaction needs parts, and a plan with types");
+      }
+      if (key !== undefined) throw new Error(`key ${key} of ${read.keys} keys`);
     }
     return { ...read, clients: read.clients.map(byTime), faults: byTime(read.faults) };
   } catch (error) {

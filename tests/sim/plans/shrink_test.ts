@@ -3,7 +3,7 @@
 import * as fc from "fast-check";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { FAULTS } from "../../../storage/env/simulated/faults.ts";
-import { callsOf, isFair, type Plan, planOf } from "./plan.ts";
+import { callsOf, isFair, keysUsedBy, type Plan, planOf } from "./plan.ts";
 import { shrink } from "./shrink.ts";
 import { cutOff } from "./simpler.ts";
 import { ALL_WRITE } from "../planted/timetable.ts";
@@ -65,7 +65,7 @@ Deno.test("a minimized failing test plan has only the faults and calls that the 
     assertEquals(new Set(shrunk.plan.faults.map(({ draw }) => draw)), needs.faults);
     assertEquals(new Set(shrunk.plan.clients.flat().map(({ atMs }) => atMs)), needs.calls);
     // Shrinking merges all keys into one, unless the plan has key types. Then it only drops the unused keys.
-    const used = new Set(shrunk.plan.clients.flat().map(({ key }) => key));
+    const used = new Set(shrunk.plan.clients.flat().flatMap(keysUsedBy));
     assertEquals(shrunk.plan.keys, shrunk.plan.types ? Math.max(1, used.size) : 1);
     assertEquals([shrunk.plan.nodes, shrunk.plan.members], [1, 1]);
   }));

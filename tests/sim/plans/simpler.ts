@@ -2,7 +2,7 @@
 
 import { counted } from "../../../cli/common/paint.ts";
 import type { Fault } from "../../../storage/env/simulated/faults.ts";
-import { callsOf, type Plan, type PlannedCall } from "./plan.ts";
+import { callsOf, keysUsedBy, type Plan, type PlannedCall } from "./plan.ts";
 
 /** The indexes of the clients that make calls. */
 export function busyClients({ clients }: Plan): number[] {
@@ -131,14 +131,21 @@ function simplerQuorum(plan: Plan): Plan[] {
 }
 
 function fewerKeys(plan: Plan): Plan[] {
-  const used = [...new Set(plan.clients.flat().map(({ key }) => key))].sort((a, b) => a - b);
+  const used = [...new Set(plan.clients.flat().flatMap(keysUsedBy))].sort((a, b) => a - b);
   if (plan.types) {
     // Keys of different types cannot be merged into one, so only remove the unused keys.
     const kept = used.length === 0 ? [0] : used;
     if (kept.length === plan.keys) return [];
     const types = kept.map((key) => plan.types![key]!);
+    const renumber = <T extends { readonly key: number }>(user: T): T => ({
+      ...user,
+      key: kept.indexOf(user.key),
+    });
     return [{
-      ...mapCalls(plan, (call) => ({ ...call, key: kept.indexOf(call.key) })),
+      ...mapCalls(
+        plan,
+        (call) => ({ ...renumber(call), ...(call.parts && { parts: call.parts.map(renumber) }) }),
+      ),
       types,
       keys: kept.length,
     }];

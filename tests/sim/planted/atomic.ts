@@ -28,8 +28,8 @@ import * as races from "./races.ts";
 import { substituteCreate } from "./versions.ts";
 
 /**
- * In every round, two clients `put` concurrent values (siblings), and the first one deletes its own. A third client then
- * appends to the key, which counts as deleted.
+ * In every round, two clients `put` concurrent values (siblings), and the first one deletes its own. A third client
+ * then appends to the key, which counts as deleted.
  */
 const BESIDE_SIBLINGS: WrittenPlan = {
   types: ["shared", "shared", "shared"],

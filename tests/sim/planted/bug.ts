@@ -38,6 +38,8 @@ export interface Bug {
    * This also applies to the control run without the bug.
    */
   readonly hasNoReserve?: boolean;
+  /** Changes the timing of the nodes in a way that is no bug. This also applies to the control run without the bug. */
+  readonly arrange?: () => void;
   /** Plants the bug, usually by replacing a function with `substitute`. Called again before every simulated run. */
   plant(): Plant | void;
 }
@@ -55,8 +57,9 @@ export interface Detection {
   readonly violation: Violation;
 }
 
-/** Adds the settings that the bug needs (no anti-entropy, or no disk reserve). The control run gets them too. */
-function planted({ isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptions {
+/** Adds the settings that the bug needs (delays, no anti-entropy, no disk reserve). The control run gets them too. */
+function planted({ arrange, isUnmended, hasNoReserve }: Bug, plant: Plant): SimulateOptions {
+  arrange?.();
   if (hasNoReserve) return { ...plant, node: { storage: { engine: "memory", reserveBytes: 0 } } };
   if (!isUnmended) return plant;
   stopAntiEntropy();
@@ -90,7 +93,7 @@ export class ControlRuns {
   /** Returns what the checkers find without the bug. If they find anything, denamo itself has a bug. */
   of(bug: Bug, { seed }: Detection): Promise<readonly Violation[]> {
     const plan = completePlan(bug.plan, seed);
-    const name = JSON.stringify([plan, bug.isUnmended, bug.hasNoReserve]);
+    const name = JSON.stringify([plan, bug.isUnmended, bug.hasNoReserve, bug.arrange && bug.name]);
     let controlRun = this.#known.get(name);
     if (controlRun === undefined) {
       controlRun = simulate(plan, planted(bug, {})).finally(removeSubstitutes).then(({ violations }) =>

@@ -17,6 +17,7 @@ import { RING_BUGS } from "./rings.ts";
 import { SALVAGE_BUGS } from "./salvage.ts";
 import { STEP_BUGS } from "./steps.ts";
 import { STORE_BUGS } from "./stores.ts";
+import { TRANSACTION_BUGS } from "./transactions.ts";
 import { TREE_BUGS } from "./trees.ts";
 import { LISTING_BUGS } from "./listings.ts";
 import { TYPE_BUGS } from "./types.ts";
@@ -42,6 +43,7 @@ export const PLANTED: readonly Bug[] = [
   ...ATOMIC_BUGS,
   ...WRITE_TIME_BUGS,
   ...STEP_BUGS,
+  ...TRANSACTION_BUGS,
 ];
 
 const NAME_WIDTH = Math.max(...PLANTED.map(({ name }) => name.length));

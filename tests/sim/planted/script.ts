@@ -7,7 +7,7 @@
 
 import type { Fault, FaultKind } from "../../../storage/env/simulated/faults.ts";
 import { ATOMIC_VERBS, type AtomicVerb } from "../checkers/history.ts";
-import type { Plan, PlannedCall } from "../plans/plan.ts";
+import { keysUsedBy, type Plan, type PlannedCall } from "../plans/plan.ts";
 
 /**
  * A hand-written plan. It gives the clients' calls, and only those settings that differ from {@link USUAL}. The number
@@ -32,7 +32,7 @@ const USUAL = {
 export function completePlan(written: WrittenPlan, seed: number): Plan {
   const calls = written.clients.flat();
   const faults = (written.faults ?? []).toSorted((a, b) => a.atMs - b.atMs);
-  const keys = 1 + Math.max(0, ...calls.map(({ key }) => key));
+  const keys = 1 + Math.max(0, ...calls.flatMap(keysUsedBy));
   const forMs = Math.max(
     ...calls.map(({ atMs }) => atMs),
     ...faults.map((fault) => fault.atMs + fault.lastsMs),

@@ -19,6 +19,14 @@ export const REDIS_FIGURES = ["silent nodes left", "connections lost", "sent aga
 /** The counts of successful listings, of continued listings, and of writes that used a context from a listing. */
 export const LIST_FIGURES = ["listings", "cursors passed on", "listed contexts"] as const;
 
+/** The counts of transactions that have committed, have read one instant, have failed a check, or ended in doubt. */
+export const TRANSACTION_FIGURES = [
+  "commits",
+  "snapshot reads",
+  "failed checks",
+  "commits in doubt",
+] as const;
+
 /** The events that need several nodes per machine. Each is counted at most once per history. */
 export const MACHINE_FIGURES = [
   "machines added",
@@ -38,6 +46,7 @@ export const FIGURES = [
   "atomic calls",
   "atomic in doubt",
   "judged overwrites",
+  ...TRANSACTION_FIGURES,
   "aborted in doubt",
   "closed in doubt",
   "taken back",
@@ -92,6 +101,7 @@ export function figuresOf(
     "atomic calls": operations.filter(({ verb, outcome }) => verb && outcome === "ok").length,
     "atomic in doubt": operations.filter(({ verb, outcome }) => verb && outcome === "unknown").length,
     "judged overwrites": countJudgedOverwrites(evidence),
+    ...countTransactions(operations),
     "aborted in doubt": countInDoubt(/^aborted/),
     "closed in doubt": countInDoubt(/^closed: the client/),
     "taken back": count(({ reaction, outcome }) => reaction === "taken back" && outcome === "ok"),
@@ -131,6 +141,20 @@ export function figuresOf(
     "lost in wide change": Number((hasWideJoin || hasWideLeave) && losses.length > 0),
     "shared disks full": Number(faults.some(({ kind, nodes }) => kind === "no-space" && nodes.length > 1)),
     "resumed moves": resumedMoves(cluster.faultLog, endsMs),
+  };
+}
+
+function countTransactions(
+  operations: readonly ClientOperation[],
+): Record<(typeof TRANSACTION_FIGURES)[number], number> {
+  const parts = operations.filter(({ transaction, isFinal }) => transaction !== undefined && !isFinal);
+  const count = (isIn: (part: ClientOperation) => boolean) =>
+    new Set(parts.filter(isIn).map(({ transaction }) => transaction)).size;
+  return {
+    commits: count(({ verb, outcome }) => verb !== "get" && outcome === "ok"),
+    "snapshot reads": count(({ verb, expected, outcome }) => verb === "get" && !expected && outcome === "ok"),
+    "failed checks": count(({ hasFailedCheck = false }) => hasFailedCheck),
+    "commits in doubt": count(({ verb, outcome }) => verb !== "get" && outcome === "unknown"),
   };
 }
 
