@@ -174,14 +174,7 @@ Deno.test("the network does not count as healed while any node is isolated", asy
 Deno.test("Bob may shop before Ann, move to his side after she has shopped, or shop on both sides", async () => {
   const bobFirst = [...onNodes("cut", "n1", "n2"), APPLE, BREAD];
   const lateMove = [...onNodes("cut", "n1", "n3"), BREAD, move("Bob", "n1"), APPLE];
-  const bothSides = [
-    ...onNodes("cut", "n1", "n2"),
-    BREAD,
-    move("Bob", "n5"),
-    APPLE,
-    move("Bob", "n2"),
-    put("Bob", "milk, apple, tea"),
-  ];
+  const bothSides = [...bobFirst, move("Bob", "n5"), get("Bob"), put("Bob", "milk, bread, tea")];
   for (const shopping of [bobFirst, lateMove, bothSides]) {
     const play = await start("split");
     assertEquals((await play(shopping, HEAL, WAIT, get("Ann"))).goals, "✓✓");

@@ -30,30 +30,35 @@ export function usePanelFocus() {
   return panel;
 }
 
-export function focusHeading(section, options) {
-  const heading = section.querySelector("h1, h2, h3");
+export function focusHeading(section, selector = "h1, h2, h3", options = {}) {
+  const heading = section.querySelector(selector);
   heading.tabIndex = -1;
   heading.focus(options);
 }
 
-/** Handles Escape and the focus for the whole page, which is rendered into `root`. */
-export function watchKeyboard(root) {
+/**
+ * Handles Escape and the focus for the whole page, which is rendered into `root`. When the focused control disappears or
+ * is disabled, the focus moves to the nearest element that matches the selector `headings`. A neighbouring button would
+ * be a worse place, because a second Enter would press it.
+ */
+export function watchKeyboard(root, headings) {
   document.addEventListener("keydown", onKeyDown);
-  let focused = null;
-  let sections = [];
-  root.addEventListener("focusin", (event) => {
-    focused = event.target;
-    sections = event.composedPath().filter(({ localName }) => localName === "section");
-  });
-  // An update may move or remove the focused control. The browser would then start again at the top of the page.
+  /** The focused element, and its ancestors at the time when it got the focus. */
+  let path = [root];
+  root.addEventListener("focusin", (event) => path = event.composedPath());
   new MutationObserver((changes) => {
-    const isRemoved = changes.some(({ removedNodes }) =>
+    const [focused] = path;
+    if (!focused.isConnected || focused.disabled) {
+      const around = path.find((element) => element.isConnected && element.querySelector(headings));
+      if (around !== undefined) focusHeading(around, headings, { preventScroll: true });
+      return;
+    }
+    // The browser also drops the focus if an update only moves the control.
+    const isMoved = changes.some(({ removedNodes }) =>
       [...removedNodes].some((node) => node.contains(focused))
     );
-    if (!isRemoved || document.activeElement !== document.body) return;
-    if (focused.isConnected) focused.focus({ preventScroll: true });
-    else focusHeading(sections.find(({ isConnected }) => isConnected) ?? root, { preventScroll: true });
-  }).observe(root, { childList: true, subtree: true });
+    if (isMoved && document.activeElement === document.body) focused.focus({ preventScroll: true });
+  }).observe(root, { childList: true, subtree: true, attributeFilter: ["disabled"] });
 }
 
 function onKeyDown({ key, target }) {

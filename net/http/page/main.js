@@ -118,5 +118,5 @@ function Page({ overview, source, history, user }) {
 }
 
 const root = document.getElementById("page");
-watchKeyboard(root);
+watchKeyboard(root, "h1, header h2, #plan");
 render(html`<${Dashboard} />`, root);

@@ -2,11 +2,11 @@
 
 import { html } from "./preact.js";
 import { Action } from "./controls.js";
-import { clock, counted, duration, fromBase64, keyOf, moment, segmentsOf, size, valueText } from "./words.js";
+import { clock, counted, duration, keyOf, moment, segmentsOf, size, valueText } from "./words.js";
 
 /** The bytes of a key or value in an answer: text, or base64 if they are not valid text. */
 export function bytesOf({ key, key_base64: base64 }) {
-  return base64 === undefined ? new TextEncoder().encode(key) : fromBase64(base64);
+  return base64 === undefined ? new TextEncoder().encode(key) : Uint8Array.fromBase64(base64);
 }
 
 /** Shows bytes as text. Bytes that cannot be shown are written as `\xHH`, and look different. */

@@ -116,10 +116,6 @@ export function keyPath(key) {
   }).join("");
 }
 
-export function fromBase64(text) {
-  return Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
-}
-
 /** A value as people can read it: indented JSON, text, or the bytes in hex. Long values are cut. */
 export function valueText(value, limit = 4_000) {
   const shown = value.subarray(0, limit);
@@ -142,11 +138,9 @@ export function valueText(value, limit = 4_000) {
   } catch {
     const some = shown.subarray(0, limit / 4);
     const lines = [];
-    for (let at = 0; at < some.length; at += 16) lines.push(hex(some.subarray(at, at + 16)));
+    for (let at = 0; at < some.length; at += 16) {
+      lines.push(some.subarray(at, at + 16).toHex().match(/../g).join(" "));
+    }
     return { kind: "bytes", text: lines.join("\n"), isCut: some.length < value.length };
   }
-}
-
-function hex(bytes) {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
 }

@@ -6,7 +6,7 @@ import { CHALLENGES } from "../core/challenges.ts";
 import { describeFlights } from "../core/sentences.ts";
 import { ChallengeCard, NextGoal } from "./challenge.js";
 import { AntiEntropySwitch, AnyKey, ClusterButtons, Copies, NodeMenu, Quorums, Shopper } from "./controls.js";
-import { counted, html, useEffect, useRef, useState } from "./dashboard.js";
+import { counted, html, useEscape, useRef, useState } from "./dashboard.js";
 import { MerkleTrees, Replicas, SupervisionTree } from "./insides.js";
 import { clip, Select } from "./parts.js";
 import { Transport, usePlayer } from "./player.js";
@@ -48,13 +48,7 @@ function useSelection() {
     document.querySelector(".ring [aria-expanded=true]")?.focus({ preventScroll: true });
     onSelect(null);
   };
-  useEffect(() => {
-    const onKeyDown = ({ key, defaultPrevented }) => {
-      if (key === "Escape" && !defaultPrevented) onClose();
-    };
-    addEventListener("keydown", onKeyDown);
-    return () => removeEventListener("keydown", onKeyDown);
-  }, []);
+  useEscape(selected !== null, onClose);
   return { selected, onSelect, onClose };
 }
 

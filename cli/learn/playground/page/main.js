@@ -3,9 +3,8 @@
 import { FIRST_RUN } from "../core/link.ts";
 import { Challenges } from "./challenge.js";
 import { ClusterView, describeStart } from "./cluster.js";
-import { html, render, useEffect, useState } from "./dashboard.js";
+import { html, render, useEffect, useState, watchKeyboard } from "./dashboard.js";
 import { Experiments } from "./experiments.js";
-import { closeDetailsOnEscape, keepFocus } from "./keyboard.js";
 import { Choice } from "./parts.js";
 import { Session } from "./session.js";
 
@@ -59,7 +58,6 @@ function RunButtons({ session }) {
 
 const page = document.getElementById("page");
 const session = new Session(() => render(html`<${Page} session=${session} />`, page));
-keepFocus(page);
-closeDetailsOnEscape(page);
+watchKeyboard(page, "[tabindex='-1']");
 addEventListener("hashchange", () => session.openLink());
 session.openLink();
