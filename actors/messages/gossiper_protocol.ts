@@ -4,7 +4,7 @@ import type { Ring } from "../dynamo/ring/ring.ts";
 import { announcement, MAX_ANNOUNCED } from "../dynamo/gossip/addresses.ts";
 import { GOSSIP_BYTES } from "../dynamo/gossip/gossip_codec.ts";
 import type { MemberView } from "../dynamo/gossip/membership.ts";
-import { bytes, flag, integer, list, type ProtocolOf, record } from "../../storage/util/schema.ts";
+import { bytes, flag, integer, list, optional, type ProtocolOf, record } from "../../storage/util/schema.ts";
 
 const body = record({
   /** The gossip about the members, encoded by `actors/dynamo/gossip/gossip_codec.ts`. */
@@ -14,6 +14,8 @@ const body = record({
   /** The sender's progress in the garbage collection of tombstones, which runs in numbered rounds. */
   gcRounds: record({ announced: integer(0), closed: integer(0), sealed: integer(0), isSure: flag }),
   addresses: list(announcement, MAX_ANNOUNCED),
+  /** The sender's stage of the upgrade (`actors/dynamo/gossip/upgrade.ts`). Absent before protocol 9.2. */
+  upgradeStage: optional(integer(0)),
 });
 
 export const GOSSIPER_MESSAGES = {
@@ -33,6 +35,8 @@ export type GossiperProtocol = ProtocolOf<typeof GOSSIPER_MESSAGES> & {
   announce: [{ priority: LeaderPriority; members: readonly NodeId[] }, null];
   /** Send gossip to some members. Sent by the gossiper's own timer. */
   round: [Record<never, never>, void];
+  /** Send gossip to all members now, because they wait for this node's new upgrade stage. Never sent to a peer. */
+  greetAll: [Record<never, never>, void];
   /** A member has accepted this node's connection. Never sent to a peer. */
   peerConnected: [{ node: NodeId }, void];
   ring: [{ ring: Ring }, void];

@@ -33,6 +33,8 @@ import { type Journal, openJournal } from "../../storage/journal/journal.ts";
 import type { JournalOptions, JournalRecord } from "../../storage/journal/options.ts";
 import type { ProcessStart } from "../dynamo/gossip/node_info.ts";
 
+/** The format version of this journal in a directory that may hold intents. It exists so that 0.2.0 refuses them. */
+const MARKED_FORMAT = 7;
 const METADATA_RECORD = 1;
 const IDENTITY = "identity";
 const START_NUMBER = "incarnation";
@@ -79,7 +81,7 @@ export async function openNodeJournal(options: NodeJournalOptions): Promise<Node
     throw new EngineError("corrupt", detail);
   };
   const journal = await openJournal(
-    { ...options, sync: "always", lossRecord, supersedes: isRewriteOf },
+    { ...options, sync: "always", lossRecord, supersedes: isRewriteOf, laterFormat: MARKED_FORMAT },
     (record) => replay(metadata, record),
   );
   try {
@@ -199,6 +201,11 @@ export class NodeJournal implements AsyncDisposable {
   /** Record that this moved or restored directory has the node's newest data. From then on, `isCopy` is false. */
   async settle(): Promise<void> {
     if (this.birth !== null) await this.#set([[BIRTH, this.birth]]);
+  }
+
+  /** Marks the directory so that 0.2.0 refuses it. The mark is durable with the next value, and is never removed. */
+  raiseFormat(): void {
+    this.journal.raiseFormat(MARKED_FORMAT);
   }
 
   /** Copies the journal to a directory, which must not exist yet. */

@@ -1,7 +1,7 @@
 /**
  * The registrar is the only writer of the register, a piece of shared state that holds the current ring, the node's
- * trust in its data directory (`actors/dynamo/recovery/trust.ts`), the GC rounds, and the members' process starts and
- * addresses. Other actors read the register directly, because the stores need it for every request.
+ * trust in its data directory (`actors/dynamo/recovery/trust.ts`), the GC rounds, the stage of the upgrade, and the
+ * members' process starts and addresses. Other actors read it directly, because the stores need it for every request.
  *
  * These values have one writer because they change together. A node that enters another cluster must forget its GC
  * rounds in the same step, and a node that has missed a round must stop trusting its data before it catches up.
@@ -21,6 +21,7 @@
 
 import { Addresses } from "../dynamo/gossip/addresses.ts";
 import type { ProcessStart } from "../dynamo/gossip/node_info.ts";
+import { refusesOldPeers } from "../dynamo/gossip/upgrade.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { GcRounds, type GcRoundsView, NO_ROUNDS } from "../dynamo/recovery/gc_rounds.ts";
 import {
@@ -41,6 +42,7 @@ import { loadAddress, saveAddress } from "./saved_addresses.ts";
 import { Starts } from "./start_numbers.ts";
 import { JournalTrustKeeper } from "./trust_keeper.ts";
 import { savedTrust } from "./trust_record.ts";
+import { UpgradeKeeper, type UpgradeKeeperOptions } from "./upgrade_keeper.ts";
 import { throwIfBug } from "../../storage/util/expected.ts";
 
 const OLDER_COPY =
@@ -57,15 +59,22 @@ export interface Register {
   readonly gcRounds: GcRoundsView;
   readonly starts: Pick<Starts, "forgottenBy">;
   readonly addresses: Pick<Addresses, "of" | "located" | "machines" | "toTell">;
+  readonly upgrade: Pick<UpgradeKeeper, "stage" | "missing" | "hasOldMember">;
+}
+
+/** What the registrar knows about this start of the node. */
+interface RegistrarOptions extends Pick<UpgradeKeeperOptions, "isOld" | "isConnected"> {
+  readonly ring: Ring;
+  readonly address: string;
 }
 
 /** Reads the register from the journal. Returns it together with the actor that writes it. */
 export function openRegister(
   journal: NodeJournal,
-  { ring, address }: { readonly ring: Ring; readonly address: string },
+  options: RegistrarOptions,
   system: Pick<NodeSystem, "ref">,
 ): { readonly register: Register; readonly registrar: NodeActor<RegistrarProtocol> } {
-  const registrar = new Registrar(journal, ring, address, system);
+  const registrar = new Registrar(journal, options, system);
   return {
     register: registrar,
     registrar: {
@@ -102,6 +111,7 @@ class Registrar implements Register {
   readonly gcRounds: GcRounds;
   readonly starts: Starts;
   readonly addresses: Addresses;
+  readonly upgrade: UpgradeKeeper;
   /** Boot ids of this node's earlier runs that were missing from its restored journal, and are being saved now. */
   readonly #learning = new Set<string>();
   /**
@@ -112,8 +122,7 @@ class Registrar implements Register {
 
   constructor(
     readonly journal: NodeJournal,
-    ring: Ring,
-    address: string,
+    { ring, address, isOld, isConnected }: RegistrarOptions,
     readonly system: Pick<NodeSystem, "ref">,
   ) {
     const node = journal.identity;
@@ -142,11 +151,19 @@ class Registrar implements Register {
       known: known ?? NO_ROUNDS,
       save: (rounds) => this.trust.save([roundsEntry(this.current.ring, rounds)]),
     });
+    this.upgrade = new UpgradeKeeper({
+      journal,
+      isOld,
+      isConnected,
+      ring: () => this.current.ring,
+      onStage: () => void system.ref("gossiper").tell("greetAll", {}),
+      onBug: (error) => this.#context.crash(error),
+    });
   }
 
   start(context: NodeContext<RegistrarProtocol>): Handlers<RegistrarProtocol> {
     this.#context = context;
-    const { trust, gcRounds, starts, addresses } = this;
+    const { trust, gcRounds, addresses, upgrade } = this;
     return {
       current: (current) => this.#onCurrent(current),
       note: ({ event, olderCopies }) => {
@@ -161,11 +178,19 @@ class Registrar implements Register {
       admitted: (report) => gcRounds.learnFrom(report),
       heard: (heard) => this.#onHeard(heard),
       located: (announcement) => addresses.onIntroduced(announcement),
-      introduced: (peer) => ({
-        saved: this.#isOtherMember(peer.nodeId) ? starts.onIntroduced(peer) : Promise.resolve(),
-      }),
+      introduced: (peer) => ({ saved: this.#onIntroduced(peer) }),
+      adoptStage: (stage) => ({ saved: upgrade.enter(stage) }),
+      upgradeWanted: () => upgrade.advance(true),
       forgotten: (start) => void this.#onForgotten(start).catch(this.#context.crash),
     };
+  }
+
+  async #onIntroduced(peer: RegistrarProtocol["introduced"][0]): Promise<void> {
+    const { nodeId, clusterId, epoch, upgradeStage: stage } = peer;
+    this.upgrade.hear(nodeId, stage === undefined ? null : { stage, epoch });
+    if (this.#isOtherMember(nodeId)) await this.starts.onIntroduced(peer);
+    const isBehind = refusesOldPeers(stage) && !refusesOldPeers(this.upgrade.stage);
+    if (isBehind) await this.upgrade.enter({ clusterId, stage: stage! });
   }
 
   #isOtherMember(node: NodeId): boolean {
@@ -197,9 +222,11 @@ class Registrar implements Register {
     this.current = current;
     if (isOtherCluster) this.gcRounds.enter();
     void this.trust.note({ kind: "ring", ...this.#placeInRing(), isOtherCluster });
+    this.upgrade.advance();
   }
 
-  #onHeard({ from, gcRounds, addresses, starts }: GossipNews): void {
+  #onHeard({ from, gcRounds, addresses, starts, upgrade }: GossipNews): void {
+    this.upgrade.hear(from, upgrade ?? null);
     this.gcRounds.hear(from, gcRounds);
     void this.trust.note({ kind: "comparedRounds" });
     for (const announcement of addresses) this.addresses.onHeard(announcement);

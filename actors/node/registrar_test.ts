@@ -27,7 +27,12 @@ async function begin() {
   const ring = { ...alone, members: [member, { ...member, id: OTHER }] };
   const { environment, clock } = fake();
   const system = new ActorSystem<NodeDirectory>({ node: member.id, environment });
-  const { register, registrar } = openRegister(journal, { ring, address }, system);
+  const { register, registrar } = openRegister(journal, {
+    ring,
+    address,
+    isOld: false,
+    isConnected: () => true,
+  }, system);
   const told: string[] = [];
   const store = {
     name: "replica_store",

@@ -89,8 +89,8 @@ export async function copySegments(
     const beside = companion && segmentPath(options.directory, number, companion);
     if (beside && disk.exists(beside)) disk.link(beside, segmentPath(directory, number, companion));
   }
-  const previousBytes = readHeader(file)?.previousBytes ?? null;
-  const segment = newSegment(newest.number, random.bytes(8), previousBytes);
+  const header = readHeader(file);
+  const segment = newSegment(newest.number, random.bytes(8), header?.previousBytes ?? null, header?.version);
   const fill = async (to: DiskFile) => {
     let done = 0; // must not decrease when the copy is verified, although the offsets begin at 0 again
     const onSlice = (offset: number) => {

@@ -46,10 +46,15 @@ export interface NewSegment {
 }
 
 /** Encode the header of a segment. `id` is 8 random bytes. `previousBytes` is the size of the segment before it. */
-export function newSegment(number: number, id: Uint8Array, previousBytes: number | null): NewSegment {
+export function newSegment(
+  number: number,
+  id: Uint8Array,
+  previousBytes: number | null,
+  version: number = FORMAT_VERSION,
+): NewSegment {
   const copy = new ByteWriter(HEADER_COPY_BYTES);
   copy.bytes(MAGIC);
-  copy.u32(FORMAT_VERSION);
+  copy.u32(version);
   copy.u32(number);
   copy.bytes(id);
   copy.u32((previousBytes ?? 0) / ALIGNMENT_BYTES);

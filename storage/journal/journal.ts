@@ -80,7 +80,7 @@ export class Journal extends Writer {
   #closing: Promise<void> | null = null;
 
   constructor(options: JournalOptions, recovered: Recovered, lock: Lock) {
-    super(options, recovered.continuation);
+    super(options, recovered.continuation, recovered.format);
     this.#options = options;
     this.#lock = lock;
     this.damageAtOpen = recovered.damage;

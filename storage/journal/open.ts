@@ -30,12 +30,18 @@ export interface Recovered {
   readonly unread: ReadonlySet<number>;
   readonly damage: readonly Damage[];
   readonly continuation: Continuation;
+  /** The highest format version among the segments. New segments get it too. */
+  readonly format: number;
 }
 
 export async function recover(options: JournalOptions, replay: Replay): Promise<Recovered> {
   const { disk, directory } = options;
   const { numbers, stale, obsoleteFiles } = requireSegments(options);
-  const files = checkFiles(disk, directory, numbers);
+  const files = checkFiles(options, numbers);
+  const format = files.reduce(
+    (highest, { header }) => Math.max(highest, header?.version ?? 0),
+    FORMAT_VERSION,
+  );
   let records = 0;
   const counted: Replay = (record) => replay(record) && ++records > 0;
   const segments: Inspected[] = [];
@@ -56,8 +62,8 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
   }
   const newest = segments.at(-1);
   const continuation = newest === undefined || newest.isUnread
-    ? await beginAfter(options, newest?.file, loss)
-    : await continueWith(options, segments.pop()!, loss);
+    ? await beginAfter(options, newest?.file, loss, format)
+    : await continueWith(options, segments.pop()!, loss, format);
   try {
     if (loss !== null) replay({ ...loss, segment: continuation.segment.number });
     const complete: SegmentIdentity[] = [];
@@ -65,7 +71,7 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
       const { number, header, sizeBytes } = old.file;
       if (!old.mustSalvage) complete.push({ number, seed: header?.seed ?? 0, sizeBytes });
       else {
-        const { file, segment } = await salvage(options, old, null);
+        const { file, segment } = await salvage(options, old, null, format);
         file.close();
         complete.push(segment);
       }
@@ -73,7 +79,7 @@ export async function recover(options: JournalOptions, replay: Replay): Promise<
     // The previous process may have created or removed files without syncing the directory.
     await disk.syncDirectory(directory);
     for (const number of stale) await removeStale(options, number);
-    return { complete, unread, damage, continuation };
+    return { complete, unread, damage, continuation, format };
   } catch (error) {
     continuation.file.close();
     throw error;
@@ -135,13 +141,16 @@ interface SegmentFile {
 }
 
 /** Checks the headers of all segments. @throws {EngineError} if one has a format that this release cannot read */
-function checkFiles(disk: Disk, directory: string, numbers: readonly number[]): SegmentFile[] {
+function checkFiles(
+  { disk, directory, laterFormat = FORMAT_VERSION }: JournalOptions,
+  numbers: readonly number[],
+): SegmentFile[] {
   const files: SegmentFile[] = [];
   for (const number of numbers) {
     const path = segmentPath(directory, number);
     using file = disk.open(path);
     const found = readHeader(file);
-    if (found) checkFormat(path, found.version, FORMAT_VERSION);
+    if (found && found.version !== FORMAT_VERSION) checkFormat(path, found.version, laterFormat);
     const header = found?.number === number ? found : null;
     const problem = found ? `the file contains segment ${found.number}` : "the header is damaged";
     const previous = files.at(-1);
@@ -225,8 +234,14 @@ async function beginAfter(
   { disk, directory, random }: JournalOptions,
   previous: SegmentFile | undefined,
   loss: LossRecord | null,
+  format: number,
 ): Promise<Continuation> {
-  const segment = newSegment((previous?.number ?? 0) + 1, random.bytes(8), previous?.sizeBytes ?? null);
+  const segment = newSegment(
+    (previous?.number ?? 0) + 1,
+    random.bytes(8),
+    previous?.sizeBytes ?? null,
+    format,
+  );
   let copied = { recordsEnd: SEGMENT_HEADER_BYTES, sizeBytes: SEGMENT_HEADER_BYTES };
   const file = await createSegment(disk, directory, segment, async (file) => {
     const empty = { ...segment, file, sizeBytes: 0 };
@@ -243,10 +258,11 @@ async function continueWith(
   options: JournalOptions,
   newest: Inspected,
   loss: LossRecord | null,
+  format: number,
 ): Promise<Continuation> {
   const { file: { number, path, header }, endedAt, mustSalvage } = newest;
   if (header === null || endedAt === null || mustSalvage || loss !== null) {
-    return await salvage(options, newest, loss);
+    return await salvage(options, newest, loss, format);
   }
   // Cut off the trailing `END_RECORD` markers. The previous process may have failed to sync them, and after a power cut
   // they would then be a gap before the new records.
@@ -266,9 +282,10 @@ async function salvage(
   { disk, directory, random }: JournalOptions,
   { file: { number, path, sizeBytes, header }, digest, damage }: Inspected,
   loss: LossRecord | null,
+  format: number,
 ): Promise<Continuation> {
   if (damage.some(isCorrupt)) keepDamaged(disk, path);
-  const segment = newSegment(number, random.bytes(8), header?.previousBytes ?? null);
+  const segment = newSegment(number, random.bytes(8), header?.previousBytes ?? null, format);
   let copied = { recordsEnd: 0, sizeBytes: 0 };
   const fill = async (copy: DiskFile) => {
     using old = disk.open(path); // Windows may refuse to replace a file that is still open

@@ -12,6 +12,8 @@ export interface JournalOptions extends Pick<Environment, "disk" | "clock" | "ra
   readonly sync: SyncPolicy;
   /** A record that would make its segment larger than this begins a new segment. Default `LIMITS.segmentBytes`. */
   readonly segmentBytes?: number;
+  /** A later format version, which this journal may have besides `FORMAT_VERSION`; see `Writer.raiseFormat`. */
+  readonly laterFormat?: number;
   /** Whether to record which segments exist, so that a missing oldest or newest one is noticed (`segment_range.ts`). */
   readonly recordsRange?: boolean;
   /**

@@ -76,6 +76,8 @@ export class Writer {
   #tail: NewSegment;
   #tailEnd: number;
   #sealed = false;
+  /** The format version of new segments. */
+  #format: number;
   /** The file that is being written, its segment, and the offset up to which it is written. */
   #file: DiskFile;
   #written: NewSegment;
@@ -105,7 +107,8 @@ export class Writer {
   /** Why the journal refuses appends. Null while it accepts them. */
   refusal: EngineError | null = null;
 
-  constructor(options: JournalOptions, { segment, file, recordsEnd }: Continuation) {
+  constructor(options: JournalOptions, { segment, file, recordsEnd }: Continuation, format: number) {
+    this.#format = format;
     this.recordsEnd = recordsEnd;
     this.#options = options;
     this.#segmentBytes = options.segmentBytes ?? LIMITS.segmentBytes;
@@ -163,7 +166,12 @@ export class Writer {
     }
     const isLong = this.#tailEnd + sizeBytes > this.#segmentBytes;
     if (this.#tailEnd > SEGMENT_HEADER_BYTES && (isLong || this.#sealed)) {
-      this.#tail = newSegment(this.#tail.number + 1, this.#options.random.bytes(8), this.#tailEnd);
+      this.#tail = newSegment(
+        this.#tail.number + 1,
+        this.#options.random.bytes(8),
+        this.#tailEnd,
+        this.#format,
+      );
       this.#tailEnd = SEGMENT_HEADER_BYTES;
       this.recordsEnd = SEGMENT_HEADER_BYTES;
     }
@@ -181,6 +189,16 @@ export class Writer {
   /** Make the next append begin a new segment, so that the current segment can be removed later. */
   seal(): void {
     this.#sealed = true;
+  }
+
+  /**
+   * Gives all further segments a later format version, and makes the next append begin one. Once that record is
+   * durable, a release that does not know the version refuses the journal. The newest segment must have a record.
+   */
+  raiseFormat(format: number): void {
+    if (format <= this.#format) return;
+    this.#format = format;
+    this.seal();
   }
 
   /** Make all appended records durable, whatever the sync policy is. Rejects like {@link Writer.append}. */

@@ -5,7 +5,7 @@
 
 import { backoffMs } from "../../../storage/util/backoff.ts";
 import { firstReadBytes, needsBytes, withHeadroom } from "../../calls/large_calls.ts";
-import { MIN_LEFT_MS, STEP_BACKOFF } from "../../calls/timeouts.ts";
+import { MIN_LEFT_MS, STEP_BACKOFF, TICK_MS } from "../../calls/timeouts.ts";
 import { ChangeBatch, type ChangeSuccess } from "../../dynamo/atomic/batch.ts";
 import { sizeOfChange } from "../../dynamo/atomic/change.ts";
 import type { Finish } from "../../dynamo/atomic/finish.ts";
@@ -44,9 +44,21 @@ export class Transactions {
   }
 
   *serve(call: TransactionCall): Procedure<TransactionOutcome> {
-    const whyNot = this.router.local.options.whyNoTransactions?.() ?? null;
+    const whyNot = yield* this.#awaitUpgrade(call);
     if (whyNot !== null) return definiteFailure("upgrading", whyNot);
     return yield* runTransaction(new CallHost(this, call), call.parts);
+  }
+
+  /** Returns why no transaction may begin, or null. Waits for at most half of the call's time. */
+  *#awaitUpgrade({ deadline }: TransactionCall): Procedure<string | null> {
+    const { messenger, local: { options: { transactionGate } } } = this.router;
+    const giveUpAt = (messenger.now() + deadline) / 2;
+    while (true) {
+      const closed = transactionGate?.knock() ?? null;
+      if (closed === null) return null;
+      if (!closed.isOpening || messenger.now() >= giveUpAt) return closed.message;
+      yield* pauseUntil(messenger.now() + TICK_MS);
+    }
   }
 }
 

@@ -7,7 +7,12 @@ import {
   type ProcessStart,
   processStart,
 } from "../../../actors/dynamo/gossip/node_info.ts";
-import { PROTOCOL_VERSION, type ProtocolVersion } from "../../../storage/util/protocol_version.ts";
+import { STAGE } from "../../../actors/dynamo/gossip/upgrade.ts";
+import {
+  PROTOCOL_VERSION,
+  type ProtocolVersion,
+  TRANSACTIONS_MINOR,
+} from "../../../storage/util/protocol_version.ts";
 import {
   constant,
   type LaidOut,
@@ -66,6 +71,8 @@ export interface Hello {
   readonly version: ProtocolVersion | null;
   /** The connecting node's id, cluster and ring epoch. Null for a client, or if this release cannot decode them. */
   readonly nodeInfo: NodeInfo | null;
+  /** The connecting node's stage of the upgrade. Absent for a client, and before protocol 9.2. */
+  readonly upgradeStage?: number | undefined;
 }
 
 const protocolVersion = published<ProtocolVersion>()(struct({ major: u16, minor: u16 }));
@@ -81,6 +88,7 @@ export const HELLO: Message<Hello> = {
     writer.bytes(MAGIC);
     protocolVersion.write(writer, hello.version!);
     introduction.write(writer, hello);
+    if (hasStage(hello.version!, hello.nodeInfo)) u8.write(writer, hello.upgradeStage ?? STAGE.upgraded);
   },
   decode(frame) {
     const isHello = frame.left >= MAGIC.length && equalBytes(frame.bytes(MAGIC.length), MAGIC);
@@ -90,10 +98,15 @@ export const HELLO: Message<Hello> = {
       return { version, nodeInfo: null };
     }
     const { nodeInfo } = introduction.read(frame);
+    const stage = hasStage(version, nodeInfo) && { upgradeStage: u8.read(frame) };
     if (version.minor > PROTOCOL_VERSION.minor) frame.rest(); // skip the fields that only newer versions have
-    return { version, nodeInfo };
+    return { version, nodeInfo, ...stage };
   },
 };
+
+function hasStage({ minor }: ProtocolVersion, nodeInfo: NodeInfo | null): boolean {
+  return nodeInfo !== null && minor >= TRANSACTIONS_MINOR;
+}
 
 /** The reply that accepts a handshake. It has the agreed protocol version, and describes the accepting node. */
 export const WELCOME = message(2, "welcome", struct({ version: protocolVersion, nodeInfo }));

@@ -53,7 +53,7 @@ function raiseFormat(path: string): void {
   const bytes = Deno.readFileSync(path);
   const view = new DataView(bytes.buffer);
   for (const copy of [0, 32]) {
-    view.setUint32(copy + 8, view.getUint32(copy + 8) + 1);
+    view.setUint32(copy + 8, 8);
     view.setUint32(copy + 28, crc32c(bytes.subarray(copy, copy + 28)));
   }
   Deno.writeFileSync(path, bytes);
@@ -80,7 +80,7 @@ Deno.test("FAULTS 47: a node does not start on files of a newer format, and does
     refused(
       await server(path),
       new RegExp(
-        `^denamo server: .*/${part}/0000000001\\.seg has format 7, this release reads 6.*nothing was changed`,
+        `^denamo server: .*/${part}/0000000001\\.seg has format 8, this release reads [67].*nothing was changed`,
       ),
       9,
     );

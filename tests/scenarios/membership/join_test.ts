@@ -101,13 +101,15 @@ Deno.test("FAULTS 55: two nodes can join one right after the other, even if the 
   onStage({ nodes: 1 }, async (stage) => {
     const { cluster, world } = stage;
     const { client: slow } = await loner(stage, 4001);
-    const { client: next } = await loner(stage, 4002);
+    const { node, client: next } = await loner(stage, 4002);
     Object.assign(world.disk("loner4001").faults, { syncMinMs: 100, syncMaxMs: 100 });
     for (const client of [slow, next]) {
       const outcome = await join(client, cluster.node(0).address);
       assert(outcome.ok, JSON.stringify(outcome));
     }
-    await next.put("k", "v", { w: 3, sloppy: false });
+    // The reply to `admin` has its own connection, so it may overtake the news that the node serves keys again.
+    await using writer = await Client.connect(node.address, { environment: world.environment("writer") });
+    await writer.put("k", "v", { w: 3, sloppy: false });
   }));
 
 Deno.test("FAULTS 55: two nodes join at once through different members, and all nodes agree on one ring", () =>

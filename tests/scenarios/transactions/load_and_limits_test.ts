@@ -176,7 +176,8 @@ Deno.test("on full disks, a transaction that adds a value fails definitely, and 
   }));
 
 Deno.test("a single node waits for one sync in a transaction", () =>
-  onStage({ nodes: 1 }, async ({ cluster, world, sleep }) => {
+  // With few partitions, the ledger often shares one with a key. Its read then waits for the sync of the intent.
+  onStage({ nodes: 1, node: { partitions: 256 } }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect();
     await transfer(client);
     await sleep(100);
