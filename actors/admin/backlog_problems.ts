@@ -1,7 +1,8 @@
-/** Finds out whether expiry and tombstone collection keep up with the load. */
+/** Finds out whether expiry and tombstone collection keep up with the load, and whether transactions end. */
 
 import type { Finding, Help } from "../admin_rules/health_report.ts";
-import { resume, run } from "./advice.ts";
+import { ORPHAN_MS } from "../dynamo/object/intent.ts";
+import { counted, resume, run } from "./advice.ts";
 import { degraded, type HealthInputs, judgeReachability } from "./health_inputs.ts";
 
 /** A tombstone backlog is not reported while there are fewer tombstones than this. */
@@ -45,6 +46,16 @@ export function expiryBehind(inputs: HealthInputs): Finding | null {
   const message = `expiry has a backlog of up to ${Math.floor(expiryLagMs / 60_000)} min: ` +
     "clients do not see the expired values, but these still take disk space";
   return { ...degraded("expiry-behind", message, [speedUp(inputs, "add nodes")]), graceMs: EXPIRY_LAG_MS };
+}
+
+export function keysHeld({ overdueKeys = 0, address }: HealthInputs): Finding | null {
+  if (overdueKeys === 0) return null;
+  const message =
+    `transactions have been holding ${counted(overdueKeys, "key")} for over ${ORPHAN_MS / 1_000} s: ` +
+    "atomic calls on a held key fail until a majority of the owners of the transaction's ledger responds";
+  return degraded("keys-held", message, [
+    run("cluster-state", address, "find the members that are down, and start them"),
+  ]);
 }
 
 function speedUp({ isPaused, address }: HealthInputs, otherwise: string): Help {

@@ -85,6 +85,8 @@ export interface HealthInputs {
     readonly tombstones: number;
   };
   readonly expiryLagMs?: number;
+  /** How many of the keys that this node leads a transaction has been holding for too long. */
+  readonly overdueKeys?: number | undefined;
   readonly certificates: readonly CertificateStatus[];
   /** This machine's time, in milliseconds since 1970. */
   readonly wallMs: number;

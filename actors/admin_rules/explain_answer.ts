@@ -3,6 +3,7 @@
 import type { Liveness } from "../dynamo/gossip/rumour.ts";
 import type { StoredObject } from "../dynamo/object/object.ts";
 import { decodeObject, ObjectFormatError } from "../dynamo/object/codec.ts";
+import { findIntent } from "../dynamo/object/intent.ts";
 import type { ReadAnswer } from "../dynamo/quorum/answers.ts";
 import type { EncodedObject, NodeId } from "../dynamo/object/ids.ts";
 
@@ -36,11 +37,17 @@ export type ReplicaExplanation = {
     readonly sizeBytes: number;
     readonly tombstone: boolean;
   }[];
+  /** Present if a transaction holds the replica's copy. Its write is not among the siblings until it is finished. */
+  readonly heldBy?: {
+    readonly coordinator: NodeId;
+    /** The partition whose ledger records whether the transaction has committed. */
+    readonly ledger: number;
+  };
 };
 
 export function explainAnswer(
   answer: ReadAnswer | null,
-): Pick<ReplicaExplanation, "answer" | "version" | "siblings"> {
+): Pick<ReplicaExplanation, "answer" | "version" | "siblings" | "heldBy"> {
   if (answer === null) return { answer: "silent", version: [], siblings: [] };
   if (!answer.ok && answer.code !== "incomplete") {
     const said = answer.code === "overloaded" || answer.code === "over-max-bytes"
@@ -55,10 +62,12 @@ export function explainAnswer(
   if (object === null) return { answer: "unreadable", version: [], siblings: [] };
   const { vector, siblings } = object;
   const short = (dot: { writerId: string; counter: number }) => `${dot.writerId.slice(0, 8)}:${dot.counter}`;
-  const shown = siblings.map(({ dot, value, tombstone }) => (
+  const shown = siblings.filter(({ intent }) => intent === undefined).map(({ dot, value, tombstone }) => (
     { dot: short(dot), sizeBytes: value.length, tombstone }
   ));
-  return { answer: word, version: vector.map(short), siblings: shown };
+  const attempt = findIntent(siblings)?.intent.attempt;
+  const held = attempt && { heldBy: { coordinator: attempt.coordinator, ledger: attempt.ledger } };
+  return { answer: word, version: vector.map(short), siblings: shown, ...held };
 }
 
 function decoded(bytes: EncodedObject): StoredObject | null {

@@ -44,6 +44,7 @@ export type ProblemCode =
   | "oversized-partition"
   | "collection-behind"
   | "expiry-behind"
+  | "keys-held"
   | "overloaded"
   | "under-replicated";
 

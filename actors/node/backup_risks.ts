@@ -11,10 +11,13 @@
  *   (`actors/repair/tombstone_collector.ts`). So backups that are less than `GC_WAIT_MS` apart never have this risk.
  * - A partition moved after the backup of its new owner, and before that of its old owner.
  * - A member had lost data.
+ * - A transaction was finished after the backups of a key's owners, and its ledger forgot it before its own backups.
+ *   The restored intent then counts as aborted. Only the coordinator makes a ledger forget, so it is enough to wait for
+ *   the finishes of the running coordinators: the intents of a dead one are committed after the restore.
  *
- * An operator must learn this while the backup can still be repeated. So a node asks all members for hints before its
- * backup, and compares the backup with their latest ones afterwards. Each risk is reported as a human-readable
- * sentence.
+ * An operator must learn this while the backup can still be repeated. So a node asks all members for hints and
+ * unfinished transactions before its backup, and compares the backup with their latest ones afterwards. Each risk
+ * is reported as a human-readable sentence.
  */
 
 import type { Clock } from "../../storage/env/environment.ts";
@@ -36,6 +39,9 @@ const MAX_SET_SPAN_MS = 12 * 3_600_000;
 export const HINT_WAIT_MS = 10_000;
 /** How often a backup polls the members for undelivered hints while it waits for their delivery. */
 export const HINT_POLL_MS = 1_000;
+
+/** How long a backup waits for committed transactions to be finished before it reports them as a risk. */
+const FINISH_WAIT_MS = 10_000;
 
 export const INCOMPLETE_RISK = "the node was still fetching lost data, so its backup may lack writes";
 export const DAMAGE_RISK = "the node had damaged files, so its backup may lack writes";
@@ -79,6 +85,25 @@ export interface BackupPeers {
   members(): readonly Member[];
   countHints(node: NodeId): Promise<number | null>;
   lastBackup(node: NodeId): Promise<LastBackup | null>;
+  /** Whether any member may have begun a transaction. */
+  hasTransactions(): boolean;
+  /** Resolves to whether the transactions that the member has committed so far were finished within `waitMs`. */
+  awaitFinishes(node: NodeId, waitMs: number): Promise<boolean | null>;
+}
+
+/** Waits for the transactions that have been acknowledged, and returns a risk if one is still unfinished. */
+export async function awaitTransactions(peers: BackupPeers): Promise<string[]> {
+  if (!peers.hasTransactions()) return [];
+  const members = peers.members();
+  const areLate = await Promise.all(members.map(async ({ id }) => {
+    // A member that answers nothing is a risk of its own.
+    const isRunning = await peers.countHints(id) !== null;
+    return isRunning && await peers.awaitFinishes(id, FINISH_WAIT_MS) !== true;
+  }));
+  const late = joinAddresses(members.filter((_, index) => areLate[index]));
+  return late
+    ? [`${late} had not finished a committed transaction, so some of its writes may be in no backup`]
+    : [];
 }
 
 /** A backup of this node. If the current process made it, `monotonicMs` is its time according to `Clock.now`. */

@@ -42,8 +42,9 @@ export class InternalRecords {
     return Number(this.#terms.has(partition)) + Number(this.#ledgers.has(partition));
   }
 
-  partitionsWithTerms(): number[] {
-    return [...this.#terms.keys()];
+  /** Lists a partition once for each of its internal records. */
+  partitions(): number[] {
+    return [...this.#terms.keys(), ...this.#ledgers.keys()];
   }
 }
 

@@ -171,7 +171,16 @@ export function showExplanation(key: string, explanation: Explanation, paint: Pa
   const heading = `${
     paint.bold(printable(JSON.stringify(key)))
   }  partition ${partition}  ring epoch ${epoch}`;
-  return `${heading}\n\n${table(paint, headings, rows)}`;
+  const holds = explanation.replicas.flatMap(({ address, heldBy }) =>
+    heldBy === undefined ? [] : [
+      `${address}: held by a transaction of node ${
+        brief(heldBy.coordinator)
+      }, whose ledger is in partition ${heldBy.ledger}\n`,
+    ]
+  );
+  return [`${heading}\n`, table(paint, headings, rows), ...holds.length > 0 ? [holds.join("")] : []].join(
+    "\n",
+  );
 }
 
 function answered(answer: ReplicaExplanation["answer"], paint: Paint): string {

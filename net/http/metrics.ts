@@ -158,6 +158,21 @@ export function nodeMetrics(status: NodeStatus): Metrics {
       coordinator.sloppyPuts,
     ],
     denamo_read_repairs_total: ["counter", "Stale replicas updated by read repair.", coordinator.readRepairs],
+    denamo_transactions_committed_total: [
+      "counter",
+      "Transactions that this node has coordinated, and that have committed their writes.",
+      coordinator.transactions?.committed ?? null,
+    ],
+    denamo_transactions_aborted_total: [
+      "counter",
+      "Attempts of such transactions that had no effect, for example because of a failed check or a conflict.",
+      coordinator.transactions?.aborted ?? null,
+    ],
+    denamo_transactions_waiting: [
+      "gauge",
+      "Transactions and other calls that wait at this node for a key that a transaction holds.",
+      coordinator.transactions?.waiting ?? null,
+    ],
     denamo_keys: [
       "gauge",
       "Keys on this node, without deleted ones. An upper bound while hash trees are being built.",

@@ -263,7 +263,7 @@ export const SCHEMAS = {
       answer: string,
       version: list(string),
       siblings: list(record({ dot: string, sizeBytes: integer, tombstone: boolean })),
-    })),
+    }, { heldBy: record({ coordinator: string, ledger: integer }) })),
   }),
   TopRow: record({ name: string, ...topRates }, { database: integer }),
   Top: record({

@@ -83,7 +83,14 @@ class Machine {
     const describe = () => ({ denamo: "0", node: journal.identity, address: "a:1", cluster: "c", flags: [] });
     const environment = { ...this.environment, ...(disk && { disk }) };
     return await backUp(
-      { settings: this.settings, environment, journal, copyStore, describe },
+      {
+        settings: this.settings,
+        environment,
+        journal,
+        copyStore,
+        describe,
+        awaitTransactions: () => Promise.resolve([]),
+      },
       directory,
       ignore,
     );

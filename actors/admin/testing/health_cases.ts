@@ -179,6 +179,7 @@ export const CASES: readonly (readonly [codes: readonly string[], change: Partia
     collection: { backlog: "stalled", tombstones: 5_000, activity: "", waitedFor: [] },
   }],
   [["expiry-behind"], { expiryLagMs: 600_000 }],
+  [["keys-held"], { overdueKeys: 2 }],
   [["oversized-partition"], { oversized: { partition: 2, keys: 40_000, meanKeys: 3 } }],
   [["clock-off"], { clockAheadMs: -60_000 }],
   [["paused"], { isPaused: true }],

@@ -18,7 +18,7 @@ const PAGE = { limit: 256, limitBytes: 1 << 20 };
 
 /**
  * Pass every key in a data directory, or in one partition of it, to `onPage`, until `onPage` returns `enough`. The
- * internal record that holds a partition's leadership term is left out, unless it is damaged.
+ * internal records that hold a partition's leadership term and its ledger are left out, unless they are damaged.
  *
  * @throws {DirectoryError} when `path` is not a data directory, or is in use
  * @throws {EngineError} after the last page, when some data could not be read
