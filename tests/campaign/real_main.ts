@@ -23,7 +23,7 @@ export const REAL_FLAGS = {
   ),
   every: withDefault(kind.integer(1, 3600), 10, "absence, grow, upgrade: seconds between two lines"),
   "seconds-away": withDefault(kind.integer(1, 86_400), 60, "absence: how long a node is away"),
-  from: optional(kind.text("COMMIT"), "upgrade: the commit or tag that the nodes run at first and at last"),
+  from: optional(kind.text("COMMIT"), "upgrade: the commit or tag that the nodes run at first"),
   to: withDefault(kind.integer(2, 9), 5, "grow: nodes in between"),
 };
 

@@ -1,19 +1,28 @@
 /**
  * A rolling upgrade and downgrade, as the manual describes them. Three real nodes go from a commit to the checkout and
- * back, one at a time, under plain and atomic calls. No call may fail, and nothing may be lost.
+ * back, one at a time, under plain calls, atomic calls and transactions. No call may fail, and nothing may be lost.
+ *
+ * If the commit has no transactions, the way back ends with the last node (`actors/dynamo/gossip/upgrade.ts`). The
+ * other nodes then go back and forth first, and the last one is rolled back just as they have learned of its upgrade.
  */
 
+import { equal } from "../../storage/util/testing/assert.ts";
 import { existsSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import type { Terminal } from "../../cli/common/terminal.ts";
 import { Client } from "../../mod.ts";
-import { OLDEST_MINOR, PROTOCOL_VERSION } from "../../storage/util/protocol_version.ts";
+import { FORMAT_VERSION } from "../../storage/journal/format.ts";
+import { isSegment } from "../../storage/journal/segments.ts";
+import { u32At } from "../../storage/util/bytes.ts";
+import { OLDEST_MINOR, PROTOCOL_VERSION, TRANSACTIONS_MINOR } from "../../storage/util/protocol_version.ts";
 import { denamo, ROOT, Scratch, until } from "../real_processes/helpers/harness.ts";
+import { readFolder } from "../fixtures/folder.ts";
 import { Counters } from "./counters.ts";
 import { Customers } from "./customers.ts";
 import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
+import { Transfers } from "./transfers.ts";
 import { Watch } from "./watch.ts";
 
 const NODES = 3;
@@ -21,7 +30,7 @@ const CLIENTS_PER_NODE = 2;
 
 /** Options of a run. */
 export interface UpgradeRun extends RealRun {
-  /** The commit that the nodes run at first and at last, by any name that git knows. */
+  /** The commit that the nodes run at first, by any name that git knows. */
   readonly from: string;
 }
 
@@ -29,7 +38,7 @@ export interface UpgradeRun extends RealRun {
 export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<string[]> {
   using scratch = new Scratch();
   const old = unpack(run.from, scratch.path);
-  await checkProtocol(run.from, old);
+  const hasTransactions = await readMinor(run.from, old) >= TRANSACTIONS_MINOR;
   await using fleet = await Fleet.start({ nodes: NODES, flags: run.flags, isSecured: true, root: old });
   const { runningAddresses: addresses, places } = fleet;
   await using customers = new Customers(
@@ -43,31 +52,92 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
   await untilHealthy(fleet, 0);
   const seeds = addresses.map((address) => [address, ...addresses]);
   for (const own of seeds) await customers.come(own, CLIENTS_PER_NODE, NODES * CLIENTS_PER_NODE);
-  await using counters = new Counters(
-    await Promise.all(seeds.map((own) => Client.connect(own, customers.login))),
-  );
+  const connect = () => Promise.all(seeds.map((own) => Client.connect(own, customers.login)));
+  await using counters = new Counters(await connect());
+  await using transfers = new Transfers(await connect(), hasTransactions ? "committed" : "upgrading");
   const problems = () => [
     ...problemsOf(customers),
     ...customers.retried > 0 ? [`calls failed, and were made again: ${customers.retriesInWords}`] : [],
     ...counters.problems,
+    ...transfers.problems,
   ];
   await watch.calm(run, `all run ${run.from}`);
-  for (const [name, root] of [["the checkout", ROOT], [run.from, old]] as const) {
-    for (const place of places) {
-      if (problems().length > 0) break;
-      await fleet.stop(place);
-      await fleet.boot(place, root);
-      await untilHealthy(fleet, place);
-      watch.say(`${fleet.address(place)} runs ${name}`);
-      await watch.calm(run, "all are there");
-    }
+  const steps = hasTransactions ? thereAndBack(places, old) : untilTransactions(fleet, old, transfers);
+  for await (const { place, root, runtimeFlags, whileStopped } of steps) {
+    await fleet.stop(place);
+    await whileStopped?.();
+    await fleet.boot(place, root, runtimeFlags);
+    await untilHealthy(fleet, place);
+    watch.say(`${fleet.address(place)} runs ${root === old ? run.from : "the checkout"}`);
+    await watch.calm(run, "all are there");
+    if (problems().length > 0) break;
   }
-  await Promise.all([customers.stop(), counters.stop()]);
+  await Promise.all([customers.stop(), counters.stop(), transfers.stop()]);
   await customers.readAll(addresses, (share) => watch.show(share, "every key is read"), NODES);
   watch.say(
     `${customers.done} plain and ${counters.done} atomic calls; every key was read with R = ${NODES}`,
   );
+  watch.say(
+    `${transfers.committed} transactions committed, and ${transfers.refused} were refused as upgrading`,
+  );
   return problems();
+}
+
+interface Restart {
+  readonly place: NodeNumber;
+  /** The source that the node runs afterwards. */
+  readonly root: URL;
+  readonly runtimeFlags?: readonly string[];
+  readonly whileStopped?: () => Promise<void>;
+}
+
+function thereAndBack(places: readonly NodeNumber[], old: URL): Restart[] {
+  return [ROOT, old].flatMap((root) => places.map((place) => ({ place, root })));
+}
+
+async function* untilTransactions(fleet: Fleet, old: URL, transfers: Transfers): AsyncGenerator<Restart> {
+  const last = NODES - 1;
+  const others = fleet.places.filter((place) => place !== last);
+  yield* thereAndBack(others, old);
+  yield* others.map((place) => ({ place, root: ROOT }));
+  yield {
+    place: last,
+    root: ROOT,
+    runtimeFlags: ["--preload", new URL("unmarked_preload.ts", import.meta.url).href],
+  };
+  await until(
+    "the marks of the other nodes",
+    () => others.every((place) => isMarked(fleet.directory(place))),
+  );
+  yield { place: last, root: old };
+  yield { place: 0, root: ROOT }; // a marked node must also find the old one after a restart
+  transfers.expected = "either";
+  yield { place: last, root: ROOT };
+  await until(
+    "the first transactions",
+    () => transfers.hasEveryClientCommitted || transfers.problems.length > 0,
+  );
+  transfers.expected = "committed";
+  yield { place: last, root: ROOT, whileStopped: () => expectRefusal(fleet, last, old) };
+}
+
+function isMarked(directory: string): boolean {
+  return [...readFolder(`${directory}/node`)].some(([name, bytes]) =>
+    isSegment(name) && u32At(bytes, 8) > FORMAT_VERSION
+  );
+}
+
+/** Throws unless the source at `root` refuses the directory of a stopped node, and changes nothing in it. */
+async function expectRefusal(fleet: Fleet, place: NodeNumber, root: URL): Promise<void> {
+  const before = readFolder(fleet.directory(place));
+  const hasStarted = await fleet.boot(place, root).then(() => true, () => false);
+  const said = fleet.servers[place]!.err.join("\n");
+  if (hasStarted || !said.includes("written by a newer release")) {
+    throw new Error(`the old release has not refused a marked directory: ${said}`);
+  }
+  if (!equal(readFolder(fleet.directory(place)), before)) {
+    throw new Error("the old release has changed a marked directory");
+  }
 }
 
 async function untilHealthy(fleet: Fleet, place: NodeNumber): Promise<void> {
@@ -82,12 +152,12 @@ async function untilHealthy(fleet: Fleet, place: NodeNumber): Promise<void> {
   });
 }
 
-/** Throws unless the code at `root` shares a protocol version with the checkout, which the nodes need to connect. */
-async function checkProtocol(commit: string, root: URL): Promise<void> {
+/** Returns the minor protocol version of the code at `root`. Throws if its nodes cannot connect to the checkout's. */
+async function readMinor(commit: string, root: URL): Promise<number> {
   const { major } = PROTOCOL_VERSION;
   const module = new URL("storage/util/protocol_version.ts", root);
   const theirs = existsSync(module) ? (await import(module.href)).PROTOCOL_VERSION : null;
-  if (theirs?.major === major && theirs.minor >= OLDEST_MINOR) return;
+  if (theirs?.major === major && theirs.minor >= OLDEST_MINOR) return theirs.minor;
   throw new Error(
     `--from ${commit}: this commit does not speak protocol ${major}.${OLDEST_MINOR}, so it has no rolling upgrade`,
   );
