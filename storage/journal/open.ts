@@ -15,7 +15,7 @@
  * @module
  */
 
-import type { Disk, DiskFile } from "../env/environment.ts";
+import type { DiskFile } from "../env/environment.ts";
 import { type Damage, EngineError, isDamage } from "../engine/engine.ts";
 import { checkFormat, keepDamaged, tryRemove, wasDamaged } from "../engine/files.ts";
 import { copyRecords } from "./copy.ts";

@@ -17,7 +17,9 @@ function evidenceOf(stage: number, others: readonly Other[], isWanted = false): 
 const CASES: readonly [title: string, own: number, others: Other[], next: number, missing: string[]][] = [
   ["a member on 0.2.0 keeps the way back open", upgraded, [at(upgraded), SILENT], upgraded, ["c"]],
   ["a node marks its directory when all are upgraded", upgraded, [at(upgraded), at(upgraded)], marked, []],
-  ["a member that has stopped without a mark does not count", upgraded, [down(at(upgraded))], upgraded, ["b"]],
+  ["a member that has stopped without a mark does not count", upgraded, [down(at(upgraded))], upgraded, [
+    "b",
+  ]],
   ["a member that has stopped with its mark counts", marked, [down(at(marked))], closed, []],
   ["old peers are accepted until all have a mark", marked, [at(marked), at(upgraded)], marked, ["c"]],
   ["a member that was rolled back is missing", marked, [at(marked), SILENT], marked, ["c"]],
