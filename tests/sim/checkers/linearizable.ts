@@ -297,6 +297,8 @@ function stepsOf(
       seenMs.set(origin, Math.min(endMs, seenMs.get(origin) ?? Infinity));
     }
   }
+  // A compare-and-set may expect a value that only a listing has shown, and whose write need not take effect.
+  const expectedValues = new Set(calls.flatMap(({ expected = [] }) => expected));
   return calls.toSorted((a, b) => a.startMs - b.startMs).flatMap((call): Step[] => {
     const { key, outcome, value, startMs, ttlMs } = call;
     if (outcome === "failed" || outcome !== "ok" && isRead(call)) return [];
@@ -305,7 +307,7 @@ function stepsOf(
       ? [startMs + ttlMs - clockErrorMs, lastMs + ttlMs + clockErrorMs] as const
       : NEVER;
     const endMs = outcome === "ok" ? lastMs : seenMs.get(originsOf(key, value ?? "")[0] ?? "") ?? Infinity;
-    const text = endMs < Infinity ? value ?? "" : "?".repeat(value?.length ?? 0);
+    const text = endMs < Infinity || expectedValues.has(value) ? value ?? "" : "?".repeat(value?.length ?? 0);
     const later = outcome === "ok" ? [] : writes.filter(({ startMs }) => startMs >= harmlessFromMs(call));
     const fenceMs = Math.min(...later.map(({ startMs }) => startMs));
     return [{ call, given: { value: text, expiresMs }, endMs, fenceMs }];

@@ -288,3 +288,9 @@ Deno.test("only an unanswered Redis write may follow a later overwrite, and only
   const late = { lateUntilMs: 5_000 };
   assertEquals([countFindings(late, 6), countFindings(late, 5_000), countFindings({}, 6)], [0, 1, 1]);
 });
+
+Deno.test("a compare-and-set may succeed on the value of a write in doubt that only a listing has shown", () => {
+  const swap: Line = [4, 5, "compareAndSet", "+c", WRITTEN, { expected: ["+b"] }];
+  expect(true, [[0, 1, "SET", "+a", "OK"], [2, 3, "SET", "+b", "?"], swap]);
+  expect(false, [[0, 1, "SET", "+a", "OK"], [2, 3, "SET", "+b", "!"], swap]);
+});
