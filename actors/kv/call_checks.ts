@@ -7,6 +7,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import type { AtomicChange } from "../dynamo/atomic/change.ts";
 import { clientKeyOf } from "../dynamo/object/stored_key.ts";
 import type { Failure } from "../dynamo/quorum/failure.ts";
+import { aboutKey } from "../dynamo/transaction/key_failure.ts";
 import { checkTransactionSize, type TransactionPart } from "../dynamo/transaction/transaction.ts";
 import { definiteFailure } from "../messages/coordinator_protocol.ts";
 import { mayDo, type Role, type User } from "../admin_rules/users.ts";
@@ -113,9 +114,9 @@ function openTransaction(
   const opened: TransactionPart[] = [];
   for (const part of parts) {
     const failure = checkPart(user, part);
-    if (failure !== null) return failure;
+    if (failure !== null) return aboutKey(failure, part.key);
     const checks = part.checks.map((context) => seal.open(part.key, context));
-    if (!checks.every((context) => context !== null)) return BAD_CONTEXT;
+    if (!checks.every((context) => context !== null)) return aboutKey(BAD_CONTEXT, part.key);
     opened.push({ ...part, checks });
   }
   call.request = { ...request, parts: opened };

@@ -14,13 +14,11 @@ import {
   type Schema,
   schema,
   SchemaError,
-  text,
 } from "../../storage/util/schema.ts";
 import { readShownBytes } from "../../storage/util/shown_bytes.ts";
 import { refusal } from "./http_message.ts";
 import { isAmount } from "./increment_route.ts";
 import { contentTypeOf } from "./key_routes.ts";
-import { JSON_BYTES } from "./node_routes.ts";
 import { MAX_OPERATIONS } from "./openapi.ts";
 
 /** Demands that a stored key has this entity tag. Null demands that the key is absent. */
@@ -34,7 +32,11 @@ export interface TransactionBody {
   readonly writes: readonly PlannedChange[];
 }
 
-const shownText = optional(text(JSON_BYTES));
+/** The size of the body limits this text. Keys and values have their own limits, which are checked later. */
+const shownText = optional((value, path): string => {
+  if (typeof value === "string") return value;
+  throw new SchemaError(path, "text (serialize a JSON value first)", value);
+});
 
 const etag: Schema<string | null> = (value, path) => {
   if (value === null || (typeof value === "string" && /^"[^"*]+"$/.test(value))) return value;

@@ -8,6 +8,7 @@
 
 import { TransactionPlan, type WriteReport } from "../../actors/calls/transaction_plan.ts";
 import type { Failure } from "../../actors/dynamo/quorum/failure.ts";
+import { aboutKey } from "../../actors/dynamo/transaction/key_failure.ts";
 import type { TransactionOutcome, TransactionPart } from "../../actors/dynamo/transaction/transaction.ts";
 import { checkAccess } from "../../actors/kv/call_checks.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
@@ -71,7 +72,7 @@ export function transactionRoute(kv: Pick<Kv, "ask">, clock: Pick<Clock, "now">)
       // Check write permissions first. Otherwise a read-only user would get either 412 or 403, depending on the values.
       for (const { key } of body.writes) {
         const refused = checkAccess(user, "write", key);
-        if (refused !== null) return failed(refused);
+        if (refused !== null) return failed(aboutKey(refused, key));
       }
       const deadline = clock.now() + timeout;
       const requestBytes = request.hold.sizeBytes;

@@ -91,7 +91,7 @@ Deno.test("a transaction that is malformed, stale, too large or impossible chang
         [{ writes: [put, { op: "increment", key: "b", amount: 2 ** 53 }] }, 400, /as text/],
         [{ writes: [put, { op: "delete", key: "" }] }, 400, /empty/],
         [{ checks: manyChecks, writes: [put] }, 413, /1001 keys/],
-        [{ writes: [put, { op: "increment", key: "word" }] }, 409, /not a valid float/],
+        [{ writes: [put, { op: "increment", key: "word" }] }, 409, /^key "word": .*not a valid float/],
       ] as const
     ) {
       const answer = await commit(send, body);

@@ -8,6 +8,7 @@ import type { TransactionAttempt } from "../object/intent.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { commitAttempt, dropIntent, finishAttempt } from "./ending.ts";
 import { forEachKey } from "./fan_out.ts";
+import { aboutKey } from "./key_failure.ts";
 import type { TransactionHost, TransactionPart } from "./transaction.ts";
 
 export type AttemptEnd =
@@ -104,7 +105,7 @@ export class Attempt {
     const { key, checks, changes, showsValues = false } = part;
     const read = { kind: "part", checks, changes, showsValues, ...this.#asReader(this.holdMs) } as const;
     const outcome = yield* changes.length > 0 ? this.#prepareKey(part) : this.host.read(key, read);
-    if (!outcome.ok) return failed(outcome);
+    if (!outcome.ok) return failed(aboutKey(outcome, key));
     this.#readBytes += outcome.values.reduce((sum, { value }) => sum + value.length, 0);
     // Above the limit, the round continues only to learn how much memory the values need.
     const kept = this.#readBytes > this.host.maxBytes ? { ...outcome, values: [] } : outcome;

@@ -73,6 +73,7 @@ Deno.test("a client refuses invalid arguments, names the wrong one, and can stil
       TypeError,
       "expected bytes or text",
     );
+    await assertRejects(() => client.get(["user", 7] as never), TypeError, "join its parts");
     await assertRejects(() => client.put("\ud800", "v"), TypeError, "lone surrogate");
     await client.put("k", "v");
     assertEquals((await client.get("k")).texts(), ["v"]);
