@@ -187,8 +187,10 @@ class Registrar implements Register {
 
   async #onIntroduced(peer: RegistrarProtocol["introduced"][0]): Promise<void> {
     const { nodeId, clusterId, epoch, upgradeStage: stage } = peer;
+    // The start is saved first, so that the handshake does not wait for the syncs of a mark that it does not need.
+    const saving = this.#isOtherMember(nodeId) && this.starts.onIntroduced(peer);
     this.upgrade.hear(nodeId, stage === undefined ? null : { stage, epoch });
-    if (this.#isOtherMember(nodeId)) await this.starts.onIntroduced(peer);
+    await saving;
     const isBehind = refusesOldPeers(stage) && !refusesOldPeers(this.upgrade.stage);
     if (isBehind) await this.upgrade.enter({ clusterId, stage: stage! });
   }
