@@ -6,7 +6,7 @@
 
 import { FOUNDED } from "../../actors/admin/seeds.ts";
 import { CALL_HIT_BUG } from "../../actors/calls/bugs.ts";
-import { DATA_LOST } from "../../actors/node/lost_data.ts";
+import { DATA_LOST, lossPath } from "../../actors/node/lost_data.ts";
 import { ASSERTION_FAILED } from "../../storage/util/assert.ts";
 import { TWO_RINGS } from "../../actors/membership/gossiper.ts";
 import { VOTED } from "../../actors/membership/rebalancer.ts";
@@ -18,6 +18,7 @@ import type { CapturedPacket } from "../../storage/env/simulated/links.ts";
 import type { LogLine, Simulation } from "../../storage/env/simulated/simulation.ts";
 import type { Client } from "../../net/client/client.ts";
 import { Cluster } from "../../net/test_cluster/cluster.ts";
+import { SIMULATED_PATH } from "../../net/test_cluster/machine.ts";
 import { countWaits, type WaitCounts } from "./waits.ts";
 import type { NodeOptions } from "../../net/server/node.ts";
 import type { Engine } from "../../storage/engine/engine.ts";
@@ -141,7 +142,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     onLog: (line) => {
       logged.push(...violationsIn(line));
       if (isLastStep(line)) endsMs.push(line.at);
-      if (line.message === DATA_LOST) lossReports.push(`${line.at.toFixed(1)} ${line.node}`);
+      if (isLossReport(line)) lossReports.push(`${line.at.toFixed(1)} ${line.node}`);
       onLog?.(line);
     },
     ...(onMessage && { onMessage }),
@@ -260,6 +261,14 @@ function violationsIn({ at, node, message, fields }: LogLine): Violation[] {
   }
   if (message === CALL_HIT_BUG) return say(message, `${fields["error"]}`);
   return message === TWO_RINGS ? say(message, `epoch ${fields["epoch"]}`) : [];
+}
+
+/**
+ * Whether a log line reports a loss in a node's own directory. A node that was started on an empty directory by mistake
+ * is in no cluster, so it is right to report any damage there as a loss.
+ */
+function isLossReport({ message, fields }: LogLine): boolean {
+  return message === DATA_LOST && fields["marker"] === lossPath(SIMULATED_PATH);
 }
 
 /** Whether a log line reports the end of a membership change, which is the commit of its last ring. */
