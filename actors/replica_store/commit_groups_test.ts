@@ -1,6 +1,7 @@
 import { EngineError } from "../../storage/engine/engine.ts";
 import { fake } from "../runtime/testing/fake.ts";
 import { assert, assertEquals, assertThrows } from "../../storage/util/testing/assert.ts";
+import { ledgerKeyOf, termKeyOf } from "../dynamo/object/stored_key.ts";
 import { CommitGroups } from "./commit_groups.ts";
 
 const KEY = Uint8Array.of(1);
@@ -64,6 +65,23 @@ Deno.test("commit groups: after a group of writes has failed, no write is acknow
   write(5);
   await settle(new EngineError("poisoned", "a sync failed"));
   assert(groups.isPoisoned && !join(6));
+});
+
+Deno.test("commit groups: a read of the ledger waits only for the ledger and the term", async () => {
+  const { heard, groups, write, settle } = open();
+  const read = () => groups.afterSync(0, (isDurable) => heard.push(`${isDurable}`), 0, true);
+  write(0);
+  read();
+  assertEquals(heard.splice(0), ["true"]);
+  for (const key of [ledgerKeyOf(0), termKeyOf(0)]) {
+    groups.write(0, key, new Uint8Array(1), { correlationId: 0, from: "n" });
+    read();
+    assertEquals(heard, []);
+    await settle(new EngineError("full", "no space"));
+    read();
+    await settle();
+    assertEquals(heard.splice(0), ["false", "true"]);
+  }
 });
 
 Deno.test("commit groups: an atomic read waits for the sync of its own partition, and fails with that sync", async () => {

@@ -176,14 +176,15 @@ Deno.test("on full disks, a transaction that adds a value fails definitely, and 
   }));
 
 Deno.test("a single node waits for one sync in a transaction", () =>
-  // With few partitions, the ledger often shares one with a key. Its read then waits for the sync of the intent.
-  onStage({ nodes: 1, node: { partitions: 256 } }, async ({ cluster, world, sleep }) => {
+  onStage({ nodes: 1, node: { partitions: 16 } }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect();
-    await transfer(client);
+    // With so many keys, some share the ledger's partition.
+    const commit = () => others(100).reduce((all, n) => all.increment(`k${n}`), client.atomic()).commit();
+    await commit();
     await sleep(100);
     Object.assign(world.disk(nodeName(0)).faults, { syncMinMs: 50, syncMaxMs: 50 });
     const begunAt = world.now();
-    assertEquals(await transfer(client), true);
+    assertEquals((await commit()).isCommitted, true);
     assertEquals(Math.round((world.now() - begunAt) / 50), 1);
   }));
 
