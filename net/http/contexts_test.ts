@@ -132,8 +132,8 @@ Deno.test("every read that returns the context of siblings returns all of them, 
       assertEquals([values.length, etag], [2, undefined]);
     }
 
-    // An increment shows only its sum, so its context must not cover the other sibling.
-    const { context } = JSON.parse((await send(0, "POST", "/v1/increment/%7Bt%7Dk")).text);
-    await send(0, "PUT", path, { body: "8", headers: { "x-denamo-context": context } });
-    assertEquals((await client.get("{t}k")).texts().sort(), ["6", "8"]);
+    // An increment would show only its sum, so it is refused, and hands out no context.
+    const { status, text } = await send(0, "POST", "/v1/increment/%7Bt%7Dk");
+    assertEquals([status, JSON.parse(text).context], [409, undefined]);
+    assertEquals((await client.get("{t}k")).texts(), ["6", "6"]);
   }));
