@@ -10,6 +10,7 @@ import { connectTo, greet } from "../../net/wire/greet.ts";
 import { ADMIN, ADMIN_REPLY } from "../../net/wire/messages/control.ts";
 import { CHANGE, FAILED, GET, PUT } from "../../net/wire/messages/key_messages.ts";
 import { type Message, readMessage } from "../../net/wire/messages/message.ts";
+import { TRANSACT } from "../../net/wire/messages/transaction_messages.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
@@ -128,6 +129,21 @@ const TABLE: Record<KvRequest["kind"], Row> = {
     ),
     http: http("PUT", "/v1/keys/KEY", { "if-none-match": "*" }),
     redis: redis("INCR KEY"),
+  },
+  transaction: {
+    ...WRITE,
+    native: native(TRANSACT, (key) => ({
+      parts: [key, Uint8Array.of(...key, 0)].map((key) => ({
+        key,
+        checks: [],
+        changes: [{ kind: "overwrite" as const, value: key }],
+      })),
+    })),
+    http: async ({ send, key }) => {
+      const writes = [key, `${key}2`].map((key) => ({ op: "put", key, value: "v" }));
+      return (await send(0, "POST", "/v1/transaction", { body: JSON.stringify({ writes }) })).status === 200;
+    },
+    redis: null,
   },
   list: {
     ...LISTING,

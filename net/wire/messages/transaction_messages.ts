@@ -27,9 +27,6 @@ import {
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { message } from "./message.ts";
 
-/** The minor protocol version that has added these messages. An older node would close the connection. */
-export const TRANSACTIONS_MINOR: number = 2;
-
 const part: Layout<TransactionPart> = struct({
   flags: u8,
   showsValues: option(1),
