@@ -4,6 +4,7 @@
  * must fail quickly elsewhere.
  */
 
+import { FRESH_MS } from "../../../actors/calls/timeouts.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { ChangeAttempt, LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
@@ -199,8 +200,9 @@ for (const nodes of [3, 5]) {
           assertEquals(await first.increment("k"), 1);
           await sleep(500);
           for (const index of gone) how === "killed" ? cluster.kill(index) : world.pauseNode(nodeName(index));
-          // The first calls come before gossip has noticed anything.
-          for (const waitMs of [0, 15_000]) {
+          // The first calls come before gossip has noticed anything. Any sooner, a leader that happens to have just
+          // answered would still be sent the change, whose outcome would rightly be in doubt.
+          for (const waitMs of [FRESH_MS + 10, 15_000]) {
             await sleep(waitMs);
             for (const [client, index] of clients) {
               // A node that loses its majority closes the connections that it has at that moment.

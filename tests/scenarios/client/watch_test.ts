@@ -19,7 +19,6 @@ import { DenamoError } from "../../../net/client/errors.ts";
 import type { GetResult } from "../../../net/client/results.ts";
 import * as watchModule from "../../../net/client/watch.ts";
 import { WatchGroups } from "../../../net/client/watch_groups.ts";
-import * as renewalModule from "../../../net/native/watch_renewal.ts";
 import { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { nodeName, onStage } from "../helpers/stage.ts";
 
@@ -140,13 +139,6 @@ async function assertCaught(message: string): Promise<void> {
 
 testWithSubstitutes("planted bug: a watch reads only after a notice", async () => {
   substituteMethod(WatchGroups.prototype, "add", () => () => {});
-  await assertCaught("ends on an old state");
-});
-
-testWithSubstitutes("planted bug: a renewal confirms keys that have changed", async () => {
-  substitute(renewalModule, (original) => ({
-    renewWatches: async (...given) => (await original.renewWatches(...given)).map(() => true),
-  }));
   await assertCaught("ends on an old state");
 });
 

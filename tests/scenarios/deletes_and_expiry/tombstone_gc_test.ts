@@ -117,7 +117,11 @@ for (const first of others(NODES)) {
         await writer.set("k", `from ${node}`, { w: 3 });
       }
       assertEquals(await lengths(), new Set([3]));
-      await until(async () => (await lengths()).has(1));
+      // Anti-entropy may undo the pruning between two of the slower polls of `until`.
+      for (let polls = 0; !(await lengths()).has(1); polls++) {
+        assert(polls < 1_000, "no owner has pruned the key");
+        await stage.sleep(10);
+      }
       await until(async () => !(await lengths()).has(1)); // anti-entropy has restored the pruned entries
       isHeld = false;
       await until(async () => (await lengths()).isSubsetOf(new Set([1])));

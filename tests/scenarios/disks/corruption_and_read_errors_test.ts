@@ -57,6 +57,8 @@ for (const engine of ENGINES) {
       cluster.kill(VICTIM);
       await cluster.start(VICTIM);
       await until(async () => (await statusOf(stage)).state === "serving");
+      // The client's node may learn of the return a moment later.
+      await until(() => client.get("k0", { r: 3 }).then(() => true, () => false));
       for (let n = 0; n < 10; n++) {
         assertEquals((await client.get(`k${n}`, { r: 3 })).texts(), [`value of ${n}`]);
       }
