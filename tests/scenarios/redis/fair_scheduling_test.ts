@@ -92,8 +92,9 @@ for (const [load, pipelines] of Object.entries(LONG_STEPS)) {
     async () => {
       const { pingMs, commandMs, replies } = await beside(pipelines);
       assert(pingMs < 1.2 * STEP_MS && commandMs < 4 * STEP_MS, `${pingMs} and ${commandMs} ms`);
+      // If a write follows in the pipeline, TRYAGAIN becomes ERR.
       const isDefinite = (reply: Answer) =>
-        /^(\d|-TRYAGAIN .*|-ERR .*nothing was changed.*)$/.test(String(reply));
+        /^(\d|-TRYAGAIN .*|-ERR .*(nothing was changed|too many large requests).*)$/.test(String(reply));
       assertEquals(replies.filter((reply) => !isDefinite(reply)), []);
     },
   );
@@ -109,8 +110,8 @@ const SHORT_STEPS = {
 for (const [load, pipeline] of Object.entries(SHORT_STEPS)) {
   testWithSubstitutes(`during ${load} that take 2 ms each, a PING waits for a few slices`, async () => {
     const { pingMs, commandMs, replies } = await beside([pipeline]);
-    // A slice may overrun by eight messages, because they share one reading of the clock.
-    assert(pingMs < 8 * 2 + 2 * LIMITS.sliceMs && commandMs < STEP_MS, `${pingMs} and ${commandMs} ms`);
+    // Each of two slices may overrun by eight messages, because they share one reading of the clock.
+    assert(pingMs < 2 * (LIMITS.sliceMs + 8 * 2) && commandMs < STEP_MS, `${pingMs} and ${commandMs} ms`);
     assertEquals(replies.flat().filter((reply) => String(reply).startsWith("-")), []);
   });
 }
