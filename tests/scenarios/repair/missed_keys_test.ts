@@ -177,6 +177,7 @@ for (const [ailment, begin] of Object.entries(AILMENTS)) {
     let listed = 0;
     substituteMethod(MissedKeys.prototype, "add", () => () => void listed++);
     return onStage({ nodes: 3 }, async (stage) => {
+      await stage.sleep(1_000); // a connection that has failed during the join counts as broken until the next probe
       begin(stage);
       for (let round = 0; round < 5; round++) {
         await setAll(stage);

@@ -8,7 +8,7 @@ import { LeaderWrite } from "../../../actors/coordinator/atomic/leader_operation
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
-import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertRejects, assertThrows } from "../../../storage/util/testing/assert.ts";
 import { REDIS_PORT } from "../../sim/redis_strings.ts";
 import { nodeName, onStage, replicasOf, type Stage } from "../helpers/stage.ts";
 import {
@@ -104,9 +104,10 @@ for (const verb of ["set", "delete"] as const) {
         assertEquals([await redis.ask(`GET ${key}`), (await client.get(key)).json()], ["new", "new"]);
       }
       for (const key of counters) {
-        await client.increment(key);
+        if (verb === "set") await assertRejects(() => client.increment(key), Error, "too-many-siblings");
+        else await client.increment(key);
         const found = await client.get(key);
-        assertEquals(found.texts().sort(), ["1", "100"]);
+        assertEquals(found.texts().sort(), [verb === "set" ? "0" : "1", "100"]);
         assertThrows(() => found.json(), Error, "merge");
       }
     },

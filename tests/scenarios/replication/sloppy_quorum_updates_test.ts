@@ -196,7 +196,8 @@ Deno.test("additions succeed if two nodes die during a join, and reach the final
       { logLevel: "silent", partitions: 16, port: 4001, seeds: [cluster.addresses[3]!], storage },
       world.environment("outsider"),
     );
-    while (!await isMoving()) await sleep(2);
+    // A status would wait for the joiner, and the copy could end meanwhile.
+    while ((await client.admin("clusterState", {})).members.length < 6) await sleep(2);
     for (const index of [0, 1]) cluster.kill(index);
     await sleep(2_000);
     const results = await Promise.all(KEYS.map((key) => add(client, key, "new")));
