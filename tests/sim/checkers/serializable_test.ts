@@ -1,4 +1,4 @@
-/** Tests of the checker for strict serializability, with histories that are written by hand. */
+/** Tests of the checker for strict serializability, with small, fixed histories. */
 
 import { assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { refusalsHaveCauses } from "./atomic_checkers.ts";
