@@ -20,7 +20,7 @@ const COMPLETENESS_TESTS = [
   "cli/common/options_type_test.ts",
   "cli/run_test.ts",
   "net/http/metrics_test.ts",
-  "net/redis/command_table_test.ts",
+  "net/redis/commands/command_table_test.ts",
   "net/wire/protocol_md_test.ts",
   "tests/budgets/largest_input_test.ts",
   "tests/deployment_files_test.ts",

@@ -1,6 +1,6 @@
 import { simulatedHttp } from "../../net/http/testing/simulated.ts";
-import { ScriptCache } from "../../net/redis/script_cache.ts";
-import { Session } from "../../net/redis/session.ts";
+import { ScriptCache } from "../../net/redis/client/script_cache.ts";
+import { Session } from "../../net/redis/connections/session.ts";
 import { RedisClient } from "../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../net/redis/testing/simulated.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";

@@ -80,10 +80,10 @@ export type ClientIdentity = Infer<typeof clientIdentity>;
 export const REDIS_PORT_MESSAGES = {
   /**
    * Record the sender's Redis port, and reply with a description of this node's Redis port
-   * (`net/redis/port_directory.ts`).
+   * (`net/redis/discovery/port_directory.ts`).
    */
   announce: { body: announcement, reply: announcement },
-  /** Return how many connections a Redis client has to this node (`net/redis/known_masters.ts`). */
+  /** Return how many connections a Redis client has to this node (`net/redis/commands/known_masters.ts`). */
   countConnections: { body: clientIdentity, reply: record({ count: integer(0) }) },
   /** Return the key after which a SCAN continues, if this node has made the cursor for this user (`cursors.ts`). */
   recall: {
@@ -92,14 +92,14 @@ export const REDIS_PORT_MESSAGES = {
   },
   /**
    * Pass messages to this node's subscribers. Return how many subscribers received each message
-   * (`net/redis/relay.ts`).
+   * (`net/redis/pubsub/relay.ts`).
    */
   published: { body: batch, reply: record({ receivers: list(integer(0), MAX_PUBLICATIONS), maySkip: flag }) },
   /** The sender has a Redis port with a subscriber, so stop skipping it when relaying published messages. */
   subscribed: { body: record({}), reply: record({}) },
   /** Return subscriptions of this node's clients, for the command PUBSUB. */
   subscriptions: { body: query, reply: report },
-  /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/script_cache.ts`). */
+  /** Return the Lua script with this SHA-1 digest, if this node has it (`net/redis/client/script_cache.ts`). */
   findScript: {
     body: record({ sha: text(40) }),
     reply: record({ source: nullable(script), isLoaded: flag, user: optional(text(LIMITS.nameBytes)) }),

@@ -22,8 +22,8 @@
  *
  * Subscriptions and HTTP connections may stay open for days, so no request waits for their memory. Their ports cap them
  * at a share of the budget, and they reduce the room for published messages. The same applies to input that the Redis
- * port reads ahead (`net/redis/read_ahead.ts`): it is freed only when the commands in it run, so those commands must
- * not wait for it.
+ * port reads ahead (`net/redis/connections/read_ahead.ts`): it is freed only when the commands in it run, so those
+ * commands must not wait for it.
  */
 
 import type { Clock, Timer } from "../../storage/env/environment.ts";

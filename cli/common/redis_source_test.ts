@@ -1,7 +1,7 @@
 /** Tests of `denamo import --from` with a mock of Redis 8.12, in which the members of a set can expire. */
 
 import { type AddressInfo, createServer, type Socket } from "node:net";
-import { CommandReader } from "../../net/redis/command_reader.ts";
+import { CommandReader } from "../../net/redis/protocol/command_reader.ts";
 import { bulk, type RedisReply, ReplyError, ReplyWriter } from "../../net/redis/datatypes/reply.ts";
 import { decodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";

@@ -8,7 +8,7 @@ import { findDataCommand } from "../../net/redis/datatypes/step.ts";
 import { adding, names, valueAfter } from "../../net/redis/datatypes/testing/heavy_steps.ts";
 import type { KeyValue } from "../../actors/dynamo/object/key_value.ts";
 import { runScript } from "../../net/redis/lua/engine.ts";
-import { ARGUMENT_OVERHEAD_BYTES } from "../../net/redis/command_reader.ts";
+import { ARGUMENT_OVERHEAD_BYTES } from "../../net/redis/protocol/command_reader.ts";
 import { decodeLatin1, encodeUtf8, putBytes, putU32 } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 

@@ -4,7 +4,7 @@
  */
 
 import { DATA_GROUPS } from "../../net/redis/datatypes/step.ts";
-import { COMMANDS } from "../../net/redis/command_table.ts";
+import { COMMANDS } from "../../net/redis/commands/command_table.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
 import { PORT_ROWS, SERVED_ROWS, STEP_ROWS } from "./largest_input.ts";
 

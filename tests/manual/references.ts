@@ -13,9 +13,9 @@ import { isTemporary } from "../../net/client/errors.ts";
 import { STATUSES } from "../../net/http/http_message.ts";
 import { labelsOf, nodeMetrics, portMetrics } from "../../net/http/metrics.ts";
 import { simulatedHttp } from "../../net/http/testing/simulated.ts";
-import { GROUPS as REDIS_GROUPS } from "../../net/redis/command_table.ts";
-import { MISSING_COMMANDS, MODULES, REFUSALS } from "../../net/redis/refused_commands.ts";
-import { RequestFailed } from "../../net/redis/store.ts";
+import { GROUPS as REDIS_GROUPS } from "../../net/redis/commands/command_table.ts";
+import { MISSING_COMMANDS, MODULES, REFUSALS } from "../../net/redis/commands/refused_commands.ts";
+import { RequestFailed } from "../../net/redis/keys/store.ts";
 import { Cluster } from "../../net/test_cluster/cluster.ts";
 import { toAnchor } from "../../cli/tools/site/markdown.ts";
 

@@ -92,3 +92,10 @@ export function parseScanOptions(words: Arguments, known: readonly string[]): Cu
   }
   return options;
 }
+
+/** Reads the number of a database. @throws {ReplyError} if there is no such database */
+export function parseDatabase(argument: Uint8Array): number {
+  const database = parseInteger(argument);
+  if (database < 0 || database >= LIMITS.databases) throw new ReplyError("ERR DB index is out of range");
+  return database;
+}

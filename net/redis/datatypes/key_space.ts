@@ -61,7 +61,10 @@ export interface StepSetting {
   /** The seed for the random choices of commands such as SPOP, from 0 to 2^32 - 1. */
   readonly seed: number;
   readonly mayWrite: boolean;
-  /** Whether the step stops starting new commands once it has used `LIMITS.sliceWork` (`net/redis/shared_step.ts`). */
+  /**
+   * Whether the step stops starting new commands once it has used `LIMITS.sliceWork`
+   * (`net/redis/ordering/shared_step.ts`).
+   */
   readonly mayEndEarly?: boolean | undefined;
   /** Lowers the step's work limit below the default, `LIMITS.stepWork`. */
   readonly maxWork?: number;

@@ -105,7 +105,7 @@ function move(space: KeySpace, [source, destination, member]: Arguments): RedisR
   from.delete(member!);
   to.add(member!);
   // Write the destination even if it already had the member. Otherwise two opposite moves could both remove the member
-  // from their sources, and lose it (`net/redis/several_keys.ts`).
+  // from their sources, and lose it (`net/redis/keys/several_keys.ts`).
   space.key(destination!).isChanged = true;
   return 1;
 }

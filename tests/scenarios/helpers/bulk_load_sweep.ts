@@ -5,7 +5,7 @@
  * match: a slow disk needs about a second to write a memtable, as a real disk of 25 MB/s does.
  */
 
-import { MAX_KEYS } from "../../../net/redis/gather.ts";
+import { MAX_KEYS } from "../../../net/redis/client/gather.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";

@@ -12,7 +12,7 @@ import * as validate from "../../../actors/kv/validate.ts";
 import { CALL_HIT_BUG } from "../../../actors/calls/bugs.ts";
 import type { Client } from "../../../net/client/client.ts";
 import * as audit from "../../../net/native/audit.ts";
-import * as commandTable from "../../../net/redis/command_table.ts";
+import * as commandTable from "../../../net/redis/commands/command_table.ts";
 import * as glob from "../../../net/redis/datatypes/glob.ts";
 import { LIST_COMMANDS } from "../../../net/redis/datatypes/list_commands.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";

@@ -8,7 +8,7 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { simulatedHttp } from "../../../net/http/testing/simulated.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import type { RespOptions } from "../../../actors/node/options.ts";
-import { Session } from "../../../net/redis/session.ts";
+import { Session } from "../../../net/redis/connections/session.ts";
 import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { nodeName, onStage, others, replicasOf, type Stage } from "../helpers/stage.ts";

@@ -6,7 +6,7 @@
 
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import type { RespOptions } from "../../../actors/node/options.ts";
-import { ORDERED_TAIL } from "../../../net/redis/bulk_load.ts";
+import { ORDERED_TAIL } from "../../../net/redis/keys/bulk_load.ts";
 import { Terms } from "../../../actors/replica_store/terms.ts";
 import { type Answer, encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";

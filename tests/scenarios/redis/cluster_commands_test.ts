@@ -10,7 +10,7 @@ import { RECOVERY_MS } from "../../../actors/calls/timeouts.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { ReadAhead } from "../../../net/redis/read_ahead.ts";
+import { ReadAhead } from "../../../net/redis/connections/read_ahead.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT, simulated } from "../../../net/redis/testing/simulated.ts";

@@ -15,13 +15,13 @@ import {
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
-import type { ControlClient } from "../../../net/redis/control_client.ts";
-import * as dataModule from "../../../net/redis/data_commands.ts";
-import * as storeModule from "../../../net/redis/store.ts";
+import type { ControlClient } from "../../../net/redis/client/control_client.ts";
+import * as dataModule from "../../../net/redis/keys/data_commands.ts";
+import * as storeModule from "../../../net/redis/keys/store.ts";
 import type { Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
-import { ABSENT_WATCH_MS, Transaction } from "../../../net/redis/transaction.ts";
-import type { WatchedKey } from "../../../net/redis/watched_key.ts";
+import { ABSENT_WATCH_MS, Transaction } from "../../../net/redis/keys/transaction.ts";
+import type { WatchedKey } from "../../../net/redis/client/watched_key.ts";
 
 const ROUNDS = 20;
 

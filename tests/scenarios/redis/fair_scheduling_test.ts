@@ -15,7 +15,7 @@ import {
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
-import { ReplyOutput } from "../../../net/redis/output.ts";
+import { ReplyOutput } from "../../../net/redis/protocol/output.ts";
 import type { Answer } from "../../../net/redis/testing/redis_client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
 

@@ -10,7 +10,7 @@ import type { KvOutcome, KvRequest, Requester } from "../../../actors/kv/kv_requ
 import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
 import type { RespOptions } from "../../../actors/node/options.ts";
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
-import { MAX_KEYS } from "../../../net/redis/gather.ts";
+import { MAX_KEYS } from "../../../net/redis/client/gather.ts";
 import { type Answer, encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
 import type { Clock } from "../../../storage/env/environment.ts";

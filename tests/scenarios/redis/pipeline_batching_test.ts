@@ -1,7 +1,7 @@
 /**
- * Tests the batching of pipelined commands for the same key into one atomic step (`net/redis/shared_step.ts`). Each
- * step must do only a bounded amount of work, so that it cannot block the node, and the replies must equal those of the
- * same commands in a transaction.
+ * Tests the batching of pipelined commands for the same key into one atomic step (`net/redis/ordering/shared_step.ts`).
+ * Each step must do only a bounded amount of work, so that it cannot block the node, and the replies must equal those
+ * of the same commands in a transaction.
  */
 
 import { Kv } from "../../../actors/kv/kv.ts";

@@ -1,15 +1,16 @@
 /**
- * Tests that no client can observe the commands of another client's pipeline out of order (`net/redis/sequence.ts`).
- * One node's links have jitter, so that the leaders of different keys answer in any order.
+ * Tests that no client can observe the commands of another client's pipeline out of order
+ * (`net/redis/ordering/sequence.ts`). One node's links have jitter, so that the leaders of different keys answer in any
+ * order.
  */
 
 import { Leader } from "../../../actors/coordinator/atomic/leader.ts";
 import { Kv } from "../../../actors/kv/kv.ts";
 import type { KvOutcome, KvRequest, Requester } from "../../../actors/kv/kv_request.ts";
-import * as bulkModule from "../../../net/redis/bulk_load.ts";
-import * as readsModule from "../../../net/redis/overlapped_reads.ts";
-import { Sequence } from "../../../net/redis/sequence.ts";
-import * as storeModule from "../../../net/redis/store.ts";
+import * as bulkModule from "../../../net/redis/keys/bulk_load.ts";
+import * as readsModule from "../../../net/redis/ordering/overlapped_reads.ts";
+import { Sequence } from "../../../net/redis/ordering/sequence.ts";
+import * as storeModule from "../../../net/redis/keys/store.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import {
   removeSubstitutes,

@@ -8,7 +8,7 @@ import { KeyState } from "../../../net/redis/datatypes/key_space.ts";
 import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
 import type { ReadAnswer } from "../../../actors/dynamo/quorum/answers.ts";
 import { ReadQuorum } from "../../../actors/dynamo/quorum/read_quorum.ts";
-import * as storeModule from "../../../net/redis/store.ts";
+import * as storeModule from "../../../net/redis/keys/store.ts";
 import { substitute, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { AtomicVerb } from "../checkers/history.ts";
 import type { Bug } from "./bug.ts";

@@ -1,6 +1,6 @@
 /**
  * Sends a long pipeline with the default options of three libraries. A library that times out sends the whole pipeline
- * again, so the keys are counted once only if the nodes run it as a bulk load (`net/redis/bulk_load.ts`).
+ * again, so the keys are counted once only if the nodes run it as a bulk load (`net/redis/keys/bulk_load.ts`).
  */
 
 import { fileURLToPath } from "node:url";

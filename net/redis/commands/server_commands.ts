@@ -1,0 +1,83 @@
+/** Redis commands that return information about the node, such as INFO, CONFIG GET and TIME. */
+
+import { majorityOf } from "../../../actors/dynamo/atomic/reading.ts";
+import { decodeLatin1 } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { type Arguments, parseInteger, parsePattern } from "../datatypes/arguments.ts";
+import { type Commands, container, keyless } from "../client/resp_command.ts";
+import { matches } from "../datatypes/glob.ts";
+import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
+import type { ControlClient } from "../client/control_client.ts";
+import { info } from "./info_command.ts";
+
+/** The Redis settings that CONFIG GET reports, because client libraries ask for them. */
+const CONFIG = {
+  save: "",
+  appendonly: "yes",
+  appendfsync: "always",
+  databases: String(LIMITS.databases),
+  maxmemory: "0",
+  "maxmemory-policy": "noeviction",
+};
+
+/**
+ * The maximum number of names that COMMAND INFO, COMMAND DOCS and CONFIG GET accept; more cause an error. These
+ * commands block the node's event loop while they run.
+ */
+const MAX_NAMES = 256;
+
+export function checkCount(names: Arguments): void {
+  if (names.length > MAX_NAMES) throw new ReplyError(`ERR ask for at most ${MAX_NAMES} names at once`);
+}
+
+function config(_: ControlClient, patterns: Arguments): RedisReply {
+  checkCount(patterns);
+  const wanted = patterns.map((pattern) => bulk(decodeLatin1(parsePattern(pattern)).toLowerCase()));
+  const settings = Object.entries(CONFIG).map(([name, value]) => [bulk(name), bulk(value)] as const);
+  return new Map(settings.filter(([name]) => wanted.some((pattern) => matches(pattern, name))));
+}
+
+function time({ server }: ControlClient): RedisReply {
+  const nowMs = server.wallMs();
+  return [Math.floor(nowMs / 1_000), Math.floor(nowMs % 1_000 * 1_000)].map((part) => bulk(String(part)));
+}
+
+/**
+ * Implements WAIT. A write is acknowledged only once a majority of its key's owners have it, so this returns the size
+ * of that majority immediately, minus one because Redis does not count the master. It replies with an error if
+ * the client asks for more replicas than that without a timeout, because Redis could then block forever.
+ */
+function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisReply {
+  const count = parseInteger(wanted);
+  const timeoutMs = parseInteger(timeout, "ERR timeout is not an integer or out of range");
+  if (timeoutMs < 0) throw new ReplyError("ERR timeout is negative");
+  const { owners } = server.options.ring();
+  const certain = majorityOf(owners.reduce((min, { length }) => Math.min(min, length), Infinity)) - 1;
+  if (count <= certain || timeoutMs > 0) return certain;
+  throw new ReplyError(
+    `ERR WAIT without a timeout is not supported for more than ${certain} replica(s); set a timeout`,
+  );
+}
+
+export const SERVER: Commands<ControlClient> = {
+  info: {
+    ...keyless(-1, "Describes the node. It does not count keys.", info),
+    runsAlone: true,
+  },
+  config: container("config", "Returns settings that Redis clients read.", {
+    get: keyless(-3, "Returns the settings whose names match.", config),
+  }),
+  role: keyless(1, "Returns master: every node takes writes.", () => [bulk("master"), 0, []]),
+  time: keyless(1, "Returns the time of the cluster: seconds since 1970, and microseconds.", time),
+  wait: {
+    ...keyless(
+      3,
+      "Returns immediately how many replicas, besides the first, are guaranteed to have a write.",
+      wait,
+    ),
+    runsAlone: true,
+  },
+  module: container("module", "Lists modules.", {
+    list: keyless(2, "Returns an empty list.", () => []),
+  }),
+};

@@ -1,0 +1,14 @@
+import { assertEquals } from "../../../storage/util/testing/assert.ts";
+import { simulated } from "../testing/simulated.ts";
+
+Deno.test("WAIT counts only the copies that a majority makes certain, and refuses to wait for more without end", () =>
+  simulated(1, async (connect) => {
+    const client = await connect(0);
+    assertEquals(await client.pipeline(["SET k v", "WAIT 1 0", "WAIT 2 100", "WAIT 2 0", "WAIT 1 -1"]), [
+      "OK",
+      1,
+      1,
+      "-ERR WAIT without a timeout is not supported for more than 1 replica(s); set a timeout",
+      "-ERR timeout is negative",
+    ]);
+  }));
