@@ -79,12 +79,12 @@ function openWrite(
 }
 
 /**
- * Validates the value that an atomic change carries, and unseals the causal context of a compare-and-set. The context
- * of a batch of Redis commands is not sealed, because it never leaves the cluster.
+ * Validates the value that an atomic change carries, and unseals the causal context of a compare-and-set. A context
+ * that a port has read for itself is not sealed, because it never leaves the cluster.
  */
 function openChange(seal: ContextSeal, call: PendingCall, request: KvChange): Failure | null {
   const { key, change } = request;
-  if (change.kind === "compareAndSet") {
+  if (change.kind === "compareAndSet" && call.reply.contextFor !== "port") {
     const context = seal.open(key, change.context);
     if (context === null) return BAD_CONTEXT;
     if (context !== change.context) call.request = { ...request, change: { ...change, context } };
@@ -106,20 +106,41 @@ function openTransaction(
 ): Failure | null {
   const { parts } = request;
   if (parts.length === 0) return definiteFailure("bad-request", "a transaction needs at least one key");
+  const failure = checkParts(user, parts);
+  if (failure !== null) return failure;
+  const opened: TransactionPart[] = [];
+  for (const part of parts) {
+    const checks = part.checks.map((context) => seal.open(part.key, context));
+    if (!checks.every((context) => context !== null)) return aboutKey(BAD_CONTEXT, part.key);
+    opened.push({ ...part, checks });
+  }
+  const compute = request.compute && checking(user, request.compute);
+  call.request = { ...request, parts: opened, compute };
+  return null;
+}
+
+/** Makes a function's result pass the same checks as the parts of a request. */
+function checking(user: User | null, compute: NonNullable<KvTransaction["compute"]>): typeof compute {
+  return async (keys, read) => {
+    const computed = await compute(keys, read);
+    if (!computed.ok) return computed;
+    const parts = "missingKeys" in computed
+      ? [...keys, ...computed.missingKeys].map((key) => ({ key, checks: [], changes: [] }))
+      : keys.map((key, at) => ({ key, checks: [], changes: computed.changes[at]! }));
+    return checkParts(user, parts) ?? computed;
+  };
+}
+
+function checkParts(user: User | null, parts: readonly TransactionPart[]): Failure | null {
   const tooLarge = checkTransactionSize(parts.length, parts.reduce((sum, part) => sum + sizeOfPart(part), 0));
   if (tooLarge !== null) return tooLarge;
   if (new Set(parts.map(({ key }) => decodeLatin1(key))).size < parts.length) {
     return definiteFailure("bad-request", "a transaction has two parts for the same key");
   }
-  const opened: TransactionPart[] = [];
   for (const part of parts) {
     const failure = checkPart(user, part);
     if (failure !== null) return aboutKey(failure, part.key);
-    const checks = part.checks.map((context) => seal.open(part.key, context));
-    if (!checks.every((context) => context !== null)) return aboutKey(BAD_CONTEXT, part.key);
-    opened.push({ ...part, checks });
   }
-  call.request = { ...request, parts: opened };
   return null;
 }
 

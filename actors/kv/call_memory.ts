@@ -24,6 +24,15 @@ export class CallMemory {
     });
   }
 
+  /** Raises the advance grant to `sizeBytes`. Returns false if that would have to wait. */
+  tryGrow(sizeBytes: number): boolean {
+    if (sizeBytes <= this.#grantedBytes) return true;
+    if (!this.hold.tryTake(sizeBytes - this.#grantedBytes)) return false;
+    if (this.#grantedBytes === 0) this.hold.callsInFlight++;
+    this.#grantedBytes = sizeBytes;
+    return true;
+  }
+
   /**
    * Charges the outcome's actual size to the reservation, in place of the advance grant. Returns false if the budget
    * has no room for it, unless `mustKeep` is set.

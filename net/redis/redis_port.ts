@@ -16,6 +16,8 @@ import { acceptAll } from "../sockets/accept.ts";
 import { listen } from "../native/listener.ts";
 import { Kv } from "../../actors/kv/kv.ts";
 import { BACKPRESSURE } from "../../actors/kv/overload_policy.ts";
+import { BoundedMap } from "../../storage/util/bounded_map.ts";
+import { KeyTurns } from "./client/key_turns.ts";
 import { Cursors } from "./client/cursors.ts";
 import { definiteFailure } from "../../actors/messages/coordinator_protocol.ts";
 import { RequestFailed } from "./keys/store.ts";
@@ -113,6 +115,8 @@ export class RedisServer implements SessionServices {
   readonly log;
   readonly kv: Kv;
   readonly cursors: Cursors;
+  readonly keyTurns: KeyTurns;
+  readonly busyKeys = new BoundedMap<string, number>(LIMITS.transactionKeys);
   readonly subscriptions: Subscriptions;
   readonly relay: MessageRelay;
   readonly scripts: ScriptCache;
@@ -155,6 +159,7 @@ export class RedisServer implements SessionServices {
       waitForReady: true,
       timesCommands: true,
     });
+    this.keyTurns = new KeyTurns(environment.clock);
     this.cursors = new Cursors({
       node: options.node,
       random: environment.random,

@@ -305,7 +305,7 @@ Deno.test("if a node dies, reads at the other nodes end within half a second, an
     assert(inDoubt.length > 0);
     for (const reply of inDoubt) assertMatch(reply as string, /^-TIMEOUT .* may have taken effect/);
     assert(cluster.simulation!.now() < killedAt + 1_500);
-  });
+  }, { ordered: false });
 });
 
 Deno.test("FAULTS 10: a key or value that is too large gets an error that names the limit, and changes nothing", async () => {

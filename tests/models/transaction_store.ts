@@ -137,7 +137,7 @@ export class ModelCoordinator {
       run,
       createBy: deadline,
       deadline,
-      maxBytes: Infinity,
+      mayHold: () => true,
       now: () => world.now,
       wallMs: () => world.msOf(world.now),
       chooseLedger: () => 0,

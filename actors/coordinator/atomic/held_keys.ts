@@ -13,6 +13,7 @@ import type { AtomicChange } from "../../dynamo/atomic/change.ts";
 import { type AtomicOutcome, LATE, type WaitingChange } from "../../dynamo/atomic/leader.ts";
 import { saysCommitted } from "../../dynamo/atomic/ledger.ts";
 import {
+  heldSinceMs,
   type IntentSibling,
   isSameAttempt,
   ORPHAN_MS,
@@ -34,6 +35,8 @@ import { type Operations, type Procedure, until } from "../common/operation.ts";
 export interface HeldChange extends WaitingChange {
   readonly routed: RoutedChange;
   readonly queuedAt: number;
+  /** Whether the change has waited for an intent. */
+  hasWaited: boolean;
 }
 
 /** What the table needs from its leader. */
@@ -127,13 +130,14 @@ export class HeldKeys<Change extends HeldChange> {
   }
 
   /** Takes over the changes of a batch that has found an intent, or has stored one. */
-  park(key: Uint8Array, changes: readonly Change[], { intent: { attempt }, wallMs }: IntentSibling): void {
+  park(key: Uint8Array, changes: readonly Change[], found: IntentSibling): void {
+    const { attempt } = found.intent;
     const held = this.#open(key);
     if (held.holder === null || !isSameAttempt(held.holder.attempt, attempt)) {
       const askAt = this.#messenger.now() + HELD_PATIENCE_MS;
       held.holder = {
         attempt,
-        createdMs: wallMs,
+        createdMs: heldSinceMs(found),
         askAt,
         woundAt: Infinity,
         notBefore: 0,
@@ -168,7 +172,12 @@ export class HeldKeys<Change extends HeldChange> {
     return this.#keys.getOrInsertComputed(decodeLatin1(key), (name) => new HeldKey(key.slice(), name));
   }
 
+  /** A hold ends with its attempt's validation of the key, or with its finish if the attempt writes the key. */
   #noteHold(key: Uint8Array, change: AtomicChange): void {
+    if (change.kind === "finish") {
+      const held = this.#keys.get(decodeLatin1(key));
+      if (held) held.holds = held.holds.filter(({ attempt }) => !isSameAttempt(attempt, change.attempt));
+    }
     if (change.kind !== "part" || change.attempt === undefined || change.holdMs === undefined) return;
     const { attempt, holdMs } = change;
     const held = this.#open(key);
@@ -185,6 +194,7 @@ export class HeldKeys<Change extends HeldChange> {
 
   #addWaiters(held: HeldKey<Change>, changes: readonly Change[]): void {
     const holder = held.holder!;
+    for (const change of changes) change.hasWaited = true;
     held.waiters = held.waiters.concat(changes);
     if (holder.woundAt === Infinity && changes.some(({ change }) => mayWound(change, holder.attempt))) {
       holder.woundAt = this.#messenger.now() + woundMs(this.owner.roundTripMs());

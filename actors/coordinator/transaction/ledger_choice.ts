@@ -39,6 +39,13 @@ export class LedgerChoice {
     return replicas.filter((id) => !peers.isDown(id)).length >= majorityOf(replicas.length);
   }
 
+  /** Whether the partition's majority depends on an owner that has stopped answering, but is not known to be down. */
+  isInDoubt(partition: number): boolean {
+    const { peers } = this.messenger;
+    const { replicas } = this.messenger.preferenceListOf(ledgerKeyOf(partition));
+    return replicas.filter((id) => peers.answers(id)).length < majorityOf(replicas.length);
+  }
+
   #search(): number | null {
     const { ring: { partitions }, context: { environment: { random } } } = this.messenger;
     const start = this.#start ??= random.integer(2 ** 16);

@@ -13,16 +13,19 @@ import type { AtomicOutcome } from "../../dynamo/atomic/leader.ts";
 import type { LedgerChange } from "../../dynamo/atomic/ledger.ts";
 import type { Part } from "../../dynamo/atomic/part.ts";
 import type { StoredObject } from "../../dynamo/object/object.ts";
+import type { Failure } from "../../dynamo/quorum/failure.ts";
+import type { Computation } from "../../dynamo/transaction/computation.ts";
 import type { CoordinatorRun } from "../../dynamo/transaction/coordinator_run.ts";
 import {
   runTransaction,
   type TransactionHost,
   type TransactionOutcome,
 } from "../../dynamo/transaction/transaction.ts";
+import { lastWaitAt } from "../../dynamo/transaction/waiting.ts";
 import { definiteFailure, type ReadCall, type TransactionCall } from "../../messages/coordinator_protocol.ts";
 import type { LeaderRouter } from "../atomic/leader_router.ts";
 import type { Messenger } from "../common/messenger.ts";
-import { type Operations, pauseUntil, perform, type Procedure } from "../common/operation.ts";
+import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";
 import { ReadOperation } from "../plain/get_operation.ts";
 import { LedgerChoice } from "./ledger_choice.ts";
 
@@ -31,6 +34,9 @@ import { LedgerChoice } from "./ledger_choice.ts";
  * transactions, because their size is unknown until they have been read.
  */
 const UNRESERVED_BYTES = 256 * 1024;
+/** A shortcut may take this long, and as much again for every {@link SHORTCUT_KEYS} keys. */
+const SHORTCUT_MS = 1_000;
+const SHORTCUT_KEYS = 500;
 
 export class Transactions {
   readonly ledgers: LedgerChoice;
@@ -45,14 +51,17 @@ export class Transactions {
 
   *serve(call: TransactionCall): Procedure<TransactionOutcome> {
     const whyNot = yield* this.#awaitUpgrade(call);
-    if (whyNot !== null) return definiteFailure("upgrading", whyNot);
-    return yield* runTransaction(new CallHost(this, call), call.parts);
+    // A shortcut that only reads can do without the leaders, which may not know transactions yet.
+    const needsLeaders = call.shortcut === undefined || call.parts.some(({ changes }) => changes.length > 0);
+    const refusal = whyNot === null ? null : definiteFailure("upgrading", whyNot);
+    if (refusal !== null && needsLeaders) return refusal;
+    return yield* runTransaction(new CallHost(this, call, refusal), call.parts);
   }
 
   /** Returns why no transaction may begin, or null. Waits for at most half of the call's time. */
-  *#awaitUpgrade({ deadline }: TransactionCall): Procedure<string | null> {
+  *#awaitUpgrade({ deadline, shortcut }: TransactionCall): Procedure<string | null> {
     const { messenger, local: { options: { transactionGate } } } = this.router;
-    const giveUpAt = (messenger.now() + deadline) / 2;
+    const giveUpAt = shortcut ? 0 : (messenger.now() + deadline) / 2;
     while (true) {
       const closed = transactionGate?.knock() ?? null;
       if (closed === null) return null;
@@ -67,19 +76,44 @@ class CallHost implements TransactionHost {
   readonly run: CoordinatorRun;
   readonly createBy: number;
   readonly deadline: number;
-  readonly maxBytes: number;
+  readonly shortcut: TransactionHost["shortcut"];
+  readonly compute: TransactionHost["compute"];
   readonly #router: LeaderRouter;
   readonly #messenger: Messenger;
   readonly #operations: Operations;
 
-  constructor(readonly transactions: Transactions, readonly call: TransactionCall) {
+  /** @param refusal if set, the failure of every read that would need the key's leader */
+  constructor(
+    readonly transactions: Transactions,
+    readonly call: TransactionCall,
+    readonly refusal: Failure | null,
+  ) {
+    const { createBy, deadline, shortcut, compute, parts } = call;
     this.run = transactions.run;
-    this.createBy = call.createBy;
-    this.deadline = call.deadline;
-    this.maxBytes = Math.max(call.maxBytes, UNRESERVED_BYTES);
+    this.deadline = deadline;
+    this.shortcut = shortcut;
+    this.compute = compute && ((keys, read) => this.#await(() => compute(keys, read)));
     this.#router = transactions.router;
     this.#messenger = this.#router.messenger;
     this.#operations = this.#router.local.operations;
+    const leaseMs = shortcut ? SHORTCUT_MS * (1 + parts.length / SHORTCUT_KEYS) : Infinity;
+    this.createBy = Math.min(createBy, this.now() + leaseMs);
+  }
+
+  mayHold(sizeBytes: number): boolean {
+    return sizeBytes <= Math.max(this.call.maxBytes, UNRESERVED_BYTES) || this.call.tryReserve(sizeBytes);
+  }
+
+  /** Waits for the caller's function, which runs outside the coordinator. */
+  *#await(compute: () => Promise<Computation>): Procedure<Computation> {
+    let computed: Computation | undefined;
+    void Promise.resolve().then(compute).then((result) => {
+      computed = result;
+      this.#messenger.context.self.tell("recheck", {});
+    });
+    yield* until(() => computed !== undefined, lastWaitAt(this.now(), this.deadline));
+    return computed ??
+      definiteFailure("overloaded", "the commands have waited too long for their turn to run");
   }
 
   now(): number {
@@ -91,7 +125,9 @@ class CallHost implements TransactionHost {
   }
 
   chooseLedger(): number | null {
-    return this.transactions.ledgers.choose();
+    const { ledgers } = this.transactions;
+    const ledger = ledgers.choose();
+    return ledger !== null && this.shortcut && ledgers.isInDoubt(ledger) ? null : ledger;
   }
 
   reachesMajority(partition: number): boolean {
@@ -115,12 +151,36 @@ class CallHost implements TransactionHost {
       if (!needsBytes(outcome)) return outcome;
       maxBytes = withHeadroom(outcome.neededBytes);
     }
+    if (this.refusal !== null) return this.refusal;
     const call = { key, change: part, deadline, createBy: deadline, waitForReady, trace };
     return yield* this.#router.route(call, this.#messenger.stalls.tick());
   }
 
-  change(key: Uint8Array, part: Part, onLogged?: (outcome: ChangeSuccess) => void): Procedure<AtomicOutcome> {
-    const { deadline, createBy, waitForReady, hasShortTimeout, arrivedAt, trace } = this.call;
+  /** If the replies of Redis commands exceed their size limit, the change runs again like a large read. */
+  *change(
+    key: Uint8Array,
+    part: Part,
+    onLogged?: (outcome: ChangeSuccess) => void,
+  ): Procedure<AtomicOutcome> {
+    let outcome = yield* this.#forward(key, part, onLogged);
+    while (needsBytes(outcome)) {
+      const maxAnswerBytes = withHeadroom(outcome.neededBytes);
+      const changes = part.changes.map((inner) =>
+        inner.kind === "commands" ? { ...inner, maxAnswerBytes } : inner
+      );
+      const forwarded = this.#forward(key, { ...part, changes }, onLogged);
+      outcome = yield* this.#router.local.lanes.reading.withPermit(maxAnswerBytes, this.createBy, forwarded);
+    }
+    return outcome;
+  }
+
+  #forward(
+    key: Uint8Array,
+    part: Part,
+    onLogged?: (outcome: ChangeSuccess) => void,
+  ): Procedure<AtomicOutcome> {
+    const { deadline, createBy } = this;
+    const { waitForReady, hasShortTimeout, arrivedAt, trace } = this.call;
     const onApplied = onLogged && ((_answer: Uint8Array, outcome: ChangeSuccess) => onLogged(outcome));
     const call = {
       key,

@@ -82,6 +82,9 @@ const input = struct({
   held: nullable(1, "follows", struct({ flags: u8, expiresMs, contentType, value: sized(u32) })),
 });
 
+/** The version of a key that an earlier read has seen, such as that of a Redis WATCH. */
+const watchedVersion = struct({ exists: boolean, context: sized(u32) });
+
 /** Run Redis commands as one step (`net/redis/datatypes/step.ts`). The answer is `encodeEntries` of their replies. */
 const commands = struct({
   kind: constant("commands"),
@@ -98,21 +101,25 @@ const commands = struct({
   /**
    * The state of the key at the time of WATCH. If the key has changed since, no command runs, and the answer is null.
    */
-  watched: optional(2, struct({ exists: boolean, context: sized(u32) })),
-  /** The other keys that the commands read, with the values that the Redis port has fetched for them. */
+  watched: optional(2, watchedVersion),
+  /** The other keys that the commands read, with their values. Only a node of 0.2.0 sends these. */
   inputs: optional(4, array(u32, input)),
   /** The user's name. Used only for the leader's log of slow requests. */
   user: optional(8, text(u16)),
   /**
    * Identifies the client's connection, so that the long-running commands of different clients are scheduled fairly.
+   * Without it, commands that need the permit for long work fail.
    */
   client: optional(16, u32),
   /** The commands, as encoded by `encodeCalls`. */
   calls: rest,
 });
 
-/** The changes that a part may contain. Each travels as its position in this list, so only append to the list. */
-const partChange = variants(overwrite, increment, commands);
+/**
+ * The changes that a part may contain. A `read` among them writes nothing, but makes the part settle its key. Each
+ * travels as its position in this list, so only append to the list.
+ */
+const partChange = variants(overwrite, increment, commands, read);
 
 /**
  * Run what a transaction does to this key (`part.ts`): the checks, and if they pass, the changes. With an `attempt`,
@@ -125,6 +132,8 @@ const part = struct({
   attempt: optional(2, transactionAttempt),
   /** For a read with an attempt: how long younger writes of the key should wait. 0 ends an earlier hold. */
   holdMs: optional(4, u16),
+  /** One more check, after `checks`: nobody may have written the key since this version. */
+  watched: optional(8, watchedVersion),
   checks: array(u16, sized(u32)),
   changes: array(u16, enclosed(u32, partChange)),
 });
@@ -153,6 +162,7 @@ const anyChange = variants(read, compareAndSet, increment, commands, overwrite, 
 
 export type AtomicChange = Decoded<LaidOut<typeof anyChange>>;
 export type PartChange = Decoded<LaidOut<typeof partChange>>;
+export type WatchedVersion = LaidOut<typeof watchedVersion>;
 export const atomicChange = anyChange as Layout<AtomicChange>;
 
 const CLIENT_KINDS = ["read", "compareAndSet", "increment", "overwrite"] as const;
@@ -167,8 +177,8 @@ export const clientChange = checked(
 /** The changes that a part of a client's transaction may contain. */
 export const clientPartChange = checked(
   partChange,
-  ({ kind }) => kind !== "commands",
-  "Redis commands, which only a node may send",
+  ({ kind }) => kind === "overwrite" || kind === "increment",
+  "Redis commands or a read, which only a node may send",
 ) as Layout<PartChange>;
 
 /**

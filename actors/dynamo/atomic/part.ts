@@ -9,6 +9,7 @@ import {
   flag,
   type Layout,
   nullable,
+  option,
   optional,
   sized,
   struct,
@@ -43,6 +44,8 @@ export interface PartReport extends PartFindings {
   readonly state: string;
   /** Whether that state comes from a plain write. */
   readonly isPlain: boolean;
+  /** Whether the part has had to wait for another transaction. */
+  readonly hasWaited?: boolean | undefined;
 }
 
 const answer = struct({ flags: u8, bytes: nullable(1, "follows", sized(u32)) });
@@ -51,6 +54,7 @@ const report: Layout<PartReport> = struct({
   hasFailedForGood: flag(1),
   isPlain: flag(2),
   expiresMs: optional(4, u64),
+  hasWaited: option(8),
   state: text(u8),
   failedChecks: array(u16, u16),
   answers: array<Uint8Array | null>(u16, {

@@ -56,6 +56,14 @@ export type IntentSibling = Sibling & { readonly intent: Intent };
 export const ORPHAN_MS = 10_000;
 
 /**
+ * Since when an intent counts as holding its key. Its write time alone may be years ahead, because it exceeds that of
+ * every earlier version, even of one from a node whose clock was wrong.
+ */
+export function heldSinceMs({ wallMs, intent }: IntentSibling): number {
+  return Math.min(wallMs, Math.ceil(intent.attempt.beganUs / 1_000));
+}
+
+/**
  * Returns the intent that holds the key, which is the one with the highest ballot. Any other intent has reached no
  * majority, or the later one's leader would have read it. Its attempt can therefore never commit.
  */

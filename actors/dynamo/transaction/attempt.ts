@@ -3,7 +3,7 @@
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { ChangeSuccess } from "../atomic/batch.ts";
 import type { AtomicOutcome, Procedure } from "../atomic/leader.ts";
-import { decodeReport, type PartReport } from "../atomic/part.ts";
+import { decodeReport, type Part, type PartReport } from "../atomic/part.ts";
 import type { TransactionAttempt } from "../object/intent.ts";
 import type { Failure } from "../quorum/failure.ts";
 import { commitAttempt, dropIntent, finishAttempt } from "./ending.ts";
@@ -14,7 +14,9 @@ import type { TransactionHost, TransactionPart } from "./transaction.ts";
 export type AttemptEnd =
   /** The attempt has committed, or has found that a check fails. There is one outcome for each part. */
   | { readonly kind: "answered"; readonly outcomes: readonly ChangeSuccess[] }
-  /** A key that was only read has changed before the validation. */
+  /** A watched key has changed. That can never be undone, so it needs no validation. */
+  | { readonly kind: "watch-broken" }
+  /** A key has changed between its read and its validation, or between its read and its prepare. */
   | { readonly kind: "read-changed" }
   /** A waiter has aborted the attempt, or a value has expired during it. */
   | { readonly kind: "aborted" }
@@ -34,6 +36,11 @@ export const COMMIT_GRACE_MS = 200;
 
 const ABORTED: AttemptEnd = { kind: "aborted" };
 const READ_CHANGED: AttemptEnd = { kind: "read-changed" };
+const WATCH_BROKEN: AttemptEnd = { kind: "watch-broken" };
+const TOO_SLOW: AttemptEnd = {
+  kind: "failed",
+  failure: { ok: false, code: "timeout", message: "a key of the transaction is slow", definite: true },
+};
 const IN_DOUBT: AttemptEnd = {
   kind: "in-doubt",
   failure: {
@@ -48,18 +55,19 @@ export class Attempt {
   readonly #findings: KeyFinding[] = [];
   /** The keys that have an intent of this attempt, or may have one. */
   readonly #held: Uint8Array[] = [];
-  readonly #mayWrite: boolean;
+  #mayWrite: boolean;
   readonly #logMark: number;
   /** Whether an intent was counted as soon as it was in the log of the only node, and before it was synced. */
   #reliesOnLog = false;
   #isAbandoned = false;
-  /** The size of the values that were read. */
+  /** The size of the values that were read, and of the answers. */
   #readBytes = 0;
+  #lacksMemory = false;
 
   /** @param holdMs for how long leaders should delay younger writes of the keys that are read; 0 for not at all */
   constructor(
     readonly host: TransactionHost,
-    readonly parts: readonly TransactionPart[],
+    public parts: readonly TransactionPart[],
     readonly id: TransactionAttempt,
     readonly holdMs: number,
   ) {
@@ -70,8 +78,7 @@ export class Attempt {
   *run(): Procedure<AttemptEnd> {
     const { host } = this;
     const unprepared = yield* this.prepare();
-    const hasFailedCheck = this.#findings.some(({ report }) => report.failedChecks.length > 0);
-    if (unprepared !== null || hasFailedCheck) this.#abandon();
+    if (unprepared !== null || this.#findings.some(hasFailedCheck)) this.#abandon();
     const obstacle = unprepared ?? (yield* this.validate());
     if (this.#isAbandoned) return obstacle ?? this.#answer();
     const mayCommit = host.now() < host.deadline && host.reachesMajority(this.id.ledger);
@@ -82,12 +89,50 @@ export class Attempt {
 
   /** Step 1. Returns null if every key has been prepared or read. */
   *prepare(): Procedure<AttemptEnd | null> {
-    const obstacle = yield* forEachKey(this.host, this.parts, (part, at) => this.#begin(part, at));
-    if (obstacle !== null) return obstacle;
-    if (this.#readBytes > Math.min(this.host.maxBytes, LIMITS.transactionBytes)) {
-      return failed(tooLargeToRead(this.#readBytes));
+    const obstacle = (yield* this.#beginAll([...this.parts.keys()])) ??
+      (this.host.compute ? yield* this.#prepareComputed() : null);
+    return obstacle ?? (isOneInstant(this.#findings) ? null : ABORTED);
+  }
+
+  /** Runs the caller's function on the keys that have been read, and prepares the changes that it returns. */
+  *#prepareComputed(): Procedure<AttemptEnd | null> {
+    const findings = this.#findings;
+    const keys = this.parts.map(({ key }) => key);
+    const computed = yield* this.host.compute!(keys, findings.map(({ outcome }) => outcome));
+    if (!computed.ok) return failed(computed);
+    if ("missingKeys" in computed) {
+      const added = computed.missingKeys.map((key) => ({ key, checks: [], changes: [], showsValues: true }));
+      this.parts = [...this.parts, ...added];
+      const obstacle = yield* this.#beginAll(added.map((_, at) => keys.length + at));
+      return obstacle ?? (yield* this.#prepareComputed());
     }
-    return isOneInstant(this.#findings) ? null : ABORTED;
+    const written = [...keys.keys()].filter((at) => computed.changes[at]!.length > 0);
+    this.parts = this.parts.map(({ key, watched }, at) => {
+      const changes = computed.changes[at]!;
+      return { key, watched, changes, checks: changes.length > 0 ? [findings[at]!.outcome.context] : [] };
+    });
+    this.#mayWrite = written.length > 0;
+    const obstacle = yield* this.#beginAll(written);
+    return obstacle ?? (written.some((at) => hasFailedCheck(findings[at]!)) ? READ_CHANGED : null);
+  }
+
+  /** Reads or prepares the parts at these positions. */
+  *#beginAll(positions: readonly number[]): Procedure<AttemptEnd | null> {
+    const obstacle = yield* this.#forEach(positions, (at) => this.#begin(this.parts[at]!, at));
+    return obstacle ?? (this.#lacksMemory ? failed(tooLargeToRead(this.#readBytes)) : null);
+  }
+
+  /** A shortcut stops waiting when its lease ends, because other calls may be waiting for the keys that it holds. */
+  #forEach(
+    positions: readonly number[],
+    task: (at: number) => Procedure<AttemptEnd | null>,
+  ): Procedure<AttemptEnd | null> {
+    const { shortcut, createBy } = this.host;
+    const onReached = (slow: readonly number[]): AttemptEnd => {
+      for (const at of slow) shortcut!.onBusyKey(this.parts[at]!.key);
+      return TOO_SLOW;
+    };
+    return forEachKey(this.host, positions, task, shortcut && { at: createBy, onReached });
   }
 
   /** Step 2. Returns null if every key that no intent protects is as the first round has found it. */
@@ -97,26 +142,40 @@ export class Attempt {
     );
     let hasChanged = false;
     // A changed key does not end the round, because the other keys' holds must be released.
-    const obstacle = yield* forEachKey(this.host, unheld, (at) => this.#reread(at, () => hasChanged = true));
+    const obstacle = yield* this.#forEach(unheld, (at) => this.#reread(at, () => hasChanged = true));
     return obstacle ?? (hasChanged ? READ_CHANGED : null);
   }
 
   *#begin(part: TransactionPart, at: number): Procedure<AttemptEnd | null> {
-    const { key, checks, changes, showsValues = false } = part;
-    const read = { kind: "part", checks, changes, showsValues, ...this.#asReader(this.holdMs) } as const;
-    const outcome = yield* changes.length > 0 ? this.#prepareKey(part) : this.host.read(key, read);
-    if (!outcome.ok) return failed(aboutKey(outcome, key));
-    this.#readBytes += outcome.values.reduce((sum, { value }) => sum + value.length, 0);
-    // Above the limit, the round continues only to learn how much memory the values need.
-    const kept = this.#readBytes > this.host.maxBytes ? { ...outcome, values: [] } : outcome;
-    this.#findings[at] = { outcome: kept, report: decodeReport(outcome.answer) };
-    return this.#readBytes > LIMITS.transactionBytes ? failed(tooLargeToRead(this.#readBytes)) : null;
+    const { host } = this;
+    const { key, checks, changes, watched } = part;
+    const outcome = yield* changes.length > 0
+      ? this.#prepareKey(part)
+      : host.read(key, { ...toChange(part), ...this.#asReader(this.holdMs) });
+    if (!outcome.ok) return this.#failAt(key, outcome);
+    const report = decodeReport(outcome.answer);
+    if (report.hasWaited) host.shortcut?.onBusyKey(key);
+    if (watched && report.failedChecks.includes(checks.length)) return WATCH_BROKEN;
+    this.#readBytes += outcome.values.reduce((sum, { value }) => sum + value.length, outcome.answer!.length);
+    this.#lacksMemory ||= !this.#isAbandoned && !host.mayHold(this.#readBytes);
+    // Without memory, the round continues only to learn how much is needed.
+    this.#findings[at] = this.#lacksMemory
+      ? { outcome: { ...outcome, values: [], answer: null }, report: { ...report, answers: [] } }
+      : { outcome, report };
+    const isHopeless = this.#readBytes > LIMITS.transactionBytes || (this.#lacksMemory && host.shortcut);
+    return isHopeless ? failed(tooLargeToRead(this.#readBytes)) : null;
+  }
+
+  #failAt(key: Uint8Array, failure: Failure): AttemptEnd {
+    this.host.shortcut?.onFailedKey(key, failure);
+    return failed(aboutKey(failure, key));
   }
 
   /** Returns the outcome of a key's prepare. On the only node, that is known before the intent is synced. */
-  *#prepareKey({ key, checks, changes }: TransactionPart): Procedure<AtomicOutcome> {
+  *#prepareKey(part: TransactionPart): Procedure<AtomicOutcome> {
     const { host } = this;
-    const prepare = { kind: "part", checks, changes, showsValues: false, attempt: this.id } as const;
+    const { key } = part;
+    const prepare = { ...toChange(part), attempt: this.id };
     let first: AtomicOutcome | undefined;
     let wake = () => {};
     const onOutcome = (outcome: AtomicOutcome) => {
@@ -148,16 +207,17 @@ export class Attempt {
     const takesPlainValue = this.holdMs > 0 && showsValues === true && this.#isPureRead();
     const part = { kind: "part", checks: [], changes: [], showsValues: takesPlainValue } as const;
     const outcome = yield* this.host.read(key, { ...part, ...this.#asReader(0) });
-    if (!outcome.ok) return failed(outcome);
+    if (!outcome.ok) return this.#failAt(key, outcome);
     const report = decodeReport(outcome.answer);
     if (isUnchanged(this.#findings[at]!.report, report)) return null;
+    this.host.shortcut?.onBusyKey(key);
     if (takesPlainValue && report.isPlain) this.#findings[at] = { outcome, report };
     else onChanged();
     return null;
   }
 
   #isPureRead(): boolean {
-    return !this.#mayWrite && this.parts.every(({ checks }) => checks.length === 0);
+    return !this.#mayWrite && this.parts.every(({ checks, watched }) => checks.length === 0 && !watched);
   }
 
   /**
@@ -200,6 +260,15 @@ export class Attempt {
   }
 }
 
+/** Returns the atomic change that runs a part. */
+export function toChange({ checks, watched, changes, showsValues = false }: TransactionPart): Part {
+  return { kind: "part", checks, changes, showsValues, ...(watched && { watched }) };
+}
+
+function hasFailedCheck({ report }: KeyFinding): boolean {
+  return report.failedChecks.length > 0;
+}
+
 /**
  * Whether the second round must read the key. An intent keeps its key unchanged, but only the commit proves that nobody
  * has aborted the attempt. So if a check has failed, the keys whose checks have passed are validated like reads. A key
@@ -208,10 +277,10 @@ export class Attempt {
 export function needsValidation(
   { checks, changes }: TransactionPart,
   { report }: KeyFinding,
-  hasFailedCheck: boolean,
+  isAbandoned: boolean,
 ): boolean {
   if (changes.length === 0) return true;
-  return hasFailedCheck && checks.length > 0 && !report.hasFailedForGood;
+  return isAbandoned && checks.length > 0 && !report.hasFailedForGood;
 }
 
 export function isUnchanged(first: PartReport, second: PartReport): boolean {

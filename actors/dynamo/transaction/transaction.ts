@@ -21,6 +21,9 @@
  * A transaction that only reads ends after step 2, and writes nothing. One that has a single key is an ordinary atomic
  * change. An attempt that fails before step 3 has no effect, even if a prepare is in doubt, so it can be retried.
  *
+ * If the changes are a function of several keys, such as a script, the attempt first reads those keys, and lets its
+ * caller compute the changes (`computation.ts`). Each is then prepared with a check that its key is as it was read.
+ *
  * Whoever meets an intent waits for its finish. If that does not come, the key's leader asks the ledger to decide,
  * which aborts the attempt unless it has committed. The leader then finishes the key itself, but from a new read: the
  * ledger forgets an attempt once all its keys are finished, so "aborted" may also mean "committed long ago". Timeouts
@@ -31,14 +34,15 @@
 
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { ChangeSuccess } from "../atomic/batch.ts";
-import type { PartChange } from "../atomic/change_layout.ts";
+import type { PartChange, WatchedVersion } from "../atomic/change_layout.ts";
 import type { AtomicOutcome, Procedure } from "../atomic/leader.ts";
 import type { LedgerChange } from "../atomic/ledger.ts";
 import type { Finish } from "../atomic/finish.ts";
 import { decodeReport, type Part } from "../atomic/part.ts";
 import type { Shown } from "../object/conflicts.ts";
 import type { Failure } from "../quorum/failure.ts";
-import { Attempt } from "./attempt.ts";
+import { Attempt, toChange } from "./attempt.ts";
+import type { Computation } from "./computation.ts";
 import type { CoordinatorRun } from "./coordinator_run.ts";
 import { lastWaitAt } from "./waiting.ts";
 
@@ -48,6 +52,8 @@ export interface TransactionPart {
   readonly key: Uint8Array;
   /** Contexts that the key must match, as in a compare-and-set. An empty context demands that the key is absent. */
   readonly checks: readonly Uint8Array[];
+  /** One more check, after `checks`: nobody may have written the key since this version. */
+  readonly watched?: WatchedVersion | undefined;
   /** The changes, which run in this order if all checks of all keys pass. */
   readonly changes: readonly PartChange[];
   /** Whether the result includes the key's values. Only for a part without changes. */
@@ -60,7 +66,7 @@ export interface PartResult extends Shown {
   readonly context: Uint8Array;
   /** The positions of the part's checks that have failed. */
   readonly failedChecks: readonly number[];
-  /** After a commit, the answer of each change: the sum for an increment, otherwise null. */
+  /** After a commit, the answer of each change: the sum of an increment, the replies of commands, or null. */
   readonly answers: readonly (Uint8Array | null)[];
   /** After a commit that has left a value: the times from which HTTP derives its entity tag. Not sent to clients. */
   readonly times?: { readonly writtenMs: number; readonly nowMs: number | null };
@@ -71,12 +77,23 @@ export interface TransactionSuccess {
   readonly ok: true;
   /** False if a check has failed, in which case nothing was written. */
   readonly isCommitted: boolean;
-  /** One result for each part, in the same order. */
+  /** One result for each part, in the same order. None if the changes were computed, or a watched key has changed. */
   readonly parts: readonly PartResult[];
 }
 
 /** A failure that is not `definite` means that all changes may have taken effect, or none. */
 export type TransactionOutcome = TransactionSuccess | Failure;
+
+/**
+ * Marks a transaction that only saves time, because its caller could also run the parts one by one. It gives up at the
+ * first failure, and soon if a key is slow. The callbacks run within the coordinator, so they must only take note.
+ */
+export interface Shortcut {
+  /** Another call has changed this key during an attempt, or the key has kept an attempt waiting. */
+  onBusyKey(key: Uint8Array): void;
+  /** This key has failed. Other keys than the first may still be reported after the transaction has ended. */
+  onFailedKey(key: Uint8Array, failure: Failure): void;
+}
 
 /** The operations that one transaction needs from its node. All times are on the monotonic clock. */
 export interface TransactionHost {
@@ -85,8 +102,13 @@ export interface TransactionHost {
   readonly createBy: number;
   /** When the caller stops waiting. */
   readonly deadline: number;
-  /** The most memory that the values in the result may take. A larger result fails with `neededBytes`. */
-  readonly maxBytes: number;
+  readonly shortcut?: Shortcut | undefined;
+  /** Set if the changes depend on the values of the parts' keys. It gets what has been read of each key. */
+  readonly compute?:
+    | ((keys: readonly Uint8Array[], read: readonly Shown[]) => Procedure<Computation>)
+    | undefined;
+  /** Whether there is memory for values and answers of this total size. If not, the call fails with `neededBytes`. */
+  mayHold(sizeBytes: number): boolean;
   now(): number;
   /** The cluster's time, in milliseconds since the Unix epoch. It only orders conflicts, so it need not be exact. */
   wallMs(): number;
@@ -137,8 +159,9 @@ export function* runTransaction(
   host: TransactionHost,
   parts: readonly TransactionPart[],
 ): Procedure<TransactionOutcome> {
-  if (parts.length === 1) return yield* runOnOneKey(host, parts[0]!);
-  const mayWrite = parts.some(({ changes }) => changes.length > 0);
+  const isComputed = host.compute !== undefined;
+  if (parts.length === 1 && !isComputed) return yield* runOnOneKey(host, parts[0]!);
+  const mayWrite = isComputed || parts.some(({ changes }) => changes.length > 0);
   const beganUs = host.run.chooseAge(host.wallMs());
   let failure = CONTENDED;
   let failures = 0;
@@ -151,14 +174,16 @@ export function* runTransaction(
     const end = yield* new Attempt(host, parts, host.run.begin(ledger, beganUs), holdMs).run();
     switch (end.kind) {
       case "answered":
-        return summarize(parts, end.outcomes);
+        return isComputed ? { ok: true, isCommitted: true, parts: [] } : summarize(parts, end.outcomes);
+      case "watch-broken":
+        return { ok: true, isCommitted: false, parts: [] };
       case "read-changed":
         holdMs = Math.min(HOLD.maxMs, HOLD.minMs + 2 * Math.ceil(host.now() - begunAt));
         break;
       case "aborted":
         break;
       case "failed":
-        if (!isTransient(end.failure)) return end.failure;
+        if (host.shortcut || !isTransient(end.failure)) return end.failure;
         failure = end.failure;
         yield* host.pause(failures++, giveUpAt);
         break;
@@ -170,8 +195,8 @@ export function* runTransaction(
 }
 
 function* runOnOneKey(host: TransactionHost, whole: TransactionPart): Procedure<TransactionOutcome> {
-  const { key, checks, changes, showsValues } = whole;
-  const part = { kind: "part", checks, changes, showsValues: showsValues === true } as const;
+  const { key, changes } = whole;
+  const part = toChange(whole);
   const outcome = yield* changes.length === 0 ? host.read(key, part) : host.change(key, part);
   if (!outcome.ok) return outcome;
   const result = summarize([whole], [outcome]);

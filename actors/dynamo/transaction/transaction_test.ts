@@ -42,7 +42,7 @@ function play(
     return typeof given === "function" ? given() : given;
   }
   const host: TransactionHost = {
-    ...{ run: new CoordinatorRun("node", "run"), createBy: 1_000, deadline: 1_000, maxBytes: Infinity },
+    ...{ run: new CoordinatorRun("node", "run"), createBy: 1_000, deadline: 1_000, mayHold: () => true },
     ...{ now: () => steps.length, wallMs: () => 0, chooseLedger: () => 0, reachesMajority: () => true },
     ...{ logMark: () => 0, read: answer, send: answer, spawn: exhaust, *pause() {} },
     wait: () => {

@@ -15,8 +15,12 @@ import type { MemoryAccount, MemoryReservation } from "../../../actors/runtime/m
 import type { Semaphore } from "../../../actors/runtime/semaphore.ts";
 import type { Slices } from "../../../actors/runtime/slices.ts";
 import type { Environment, Log } from "../../../storage/env/environment.ts";
+import type { BoundedMap } from "../../../storage/util/bounded_map.ts";
 import type { Cursors } from "./cursors.ts";
 import type { RedisPortOptions } from "../options/port_options.ts";
+import type { MessageRelay } from "../pubsub/relay.ts";
+import type { Subscriptions } from "../pubsub/subscriptions.ts";
+import type { KeyTurns } from "./key_turns.ts";
 import type { ScriptCache } from "./script_cache.ts";
 import type { SlotMap } from "../discovery/slot_map.ts";
 
@@ -33,8 +37,6 @@ export interface CommandClient extends KvClient {
   readonly protocol: 2 | 3;
   /** The number of this connection's atomic changes that have written a key, or may have. */
   writes: number;
-  /** If set, gets the version that each read of a command has found (`../ordering/overlapped_reads.ts`). */
-  onRead: ((key: Uint8Array, version: Uint8Array) => void) | null;
   /** The connection's account in the node's memory budget. */
   readonly account: MemoryAccount;
   readonly server: CommandServices;
@@ -68,9 +70,17 @@ export interface CommandServices {
   readonly log: Log;
   readonly environment: Pick<Environment, "clock" | "random">;
   readonly context: Pick<NodeContext<RedisPortProtocol>, "scheduler">;
-  readonly options: Pick<RedisPortOptions, "ring" | "wallMs" | "metrics" | "shortStepWork">;
+  readonly options: Pick<
+    RedisPortOptions,
+    "ring" | "wallMs" | "metrics" | "shortStepWork" | "splitsTransactions" | "transactionGate"
+  >;
   readonly scripts: ScriptCache;
   readonly cursors: Cursors;
+  readonly keyTurns: KeyTurns;
+  /** When a group of pipelined commands last met another call at each key (`../ordering/grouping.ts`). */
+  readonly busyKeys: BoundedMap<string, number>;
+  readonly subscriptions: Subscriptions;
+  readonly relay: MessageRelay;
   /** The map from hash slots to nodes; null unless the port is in Cluster mode. */
   readonly slots: SlotMap | null;
   /** The time slices for matching keys and channels against patterns, and for serving subscriptions. */

@@ -10,10 +10,9 @@ import type { Arguments } from "../datatypes/arguments.ts";
 import type { RedisReply } from "../datatypes/reply.ts";
 import type { PortAddress, PortDirectory } from "../discovery/port_directory.ts";
 import type { RedisPortOptions } from "../options/port_options.ts";
-import type { MessageRelay } from "../pubsub/relay.ts";
 import type { Sentinel } from "../discovery/sentinel.ts";
-import type { Receiver, Subscriptions } from "../pubsub/subscriptions.ts";
-import type { WatchedKey } from "./watched_key.ts";
+import type { Receiver } from "../pubsub/subscriptions.ts";
+import type { Watch } from "./watched_key.ts";
 import type { CommandClient, CommandServices } from "./command_client.ts";
 
 export interface ControlClient extends CommandClient, Receiver {
@@ -46,8 +45,8 @@ export interface ControlClient extends CommandClient, Receiver {
   // MULTI, WATCH and EXEC
   /** The open transaction, which holds the commands queued since MULTI; null if there is none. */
   transaction: { execute(): Promise<RedisReply> } | null;
-  /** The key of WATCH, until the next EXEC, DISCARD or UNWATCH. */
-  watched: WatchedKey | null;
+  /** The keys of WATCH, until the next EXEC, DISCARD or UNWATCH. */
+  watched: Watch | null;
   readonly runner: {
     /** Runs `work` after the connection's earlier commands that use the same keys. */
     inKeyOrder(
@@ -83,8 +82,6 @@ export interface ControlServices extends CommandServices {
   /** The total numbers of connections and commands since the port was opened. */
   readonly connectionCount: number;
   commandCount: number;
-  readonly subscriptions: Subscriptions;
-  readonly relay: MessageRelay;
   /** The Redis port of this node. */
   readonly own: PortAddress;
   readonly ports: PortDirectory;

@@ -12,8 +12,8 @@ export interface RedisCommand<Client = CommandClient> extends CommandSignature {
   /** Whether the command is a pure function of its keys (`net/redis/datatypes/`), so that it can be part of a step. */
   readonly isData?: boolean;
   /**
-   * Whether the command may be batched into one atomic step with its neighbours in a pipeline. `run` is not
-   * called for a command that is part of a batch.
+   * Whether the command joins an atomic step that waits for its key. `run` is not called for a command that shares a
+   * step or a transaction with others.
    */
   readonly isShared?: boolean;
   /**

@@ -1,12 +1,8 @@
 /** The state that WATCH keeps for the next EXEC. */
 
-/** The version of a key that a read has seen. A later write can be made conditional on the key still having it. */
-export interface WatchedVersion {
-  readonly context: Uint8Array;
-  readonly exists: boolean;
-}
+import type { WatchedVersion } from "../../../actors/dynamo/atomic/change_layout.ts";
+import { type MemoryAccount, MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
 
-/** The key that a connection watches. */
 export interface WatchedKey {
   readonly key: Uint8Array;
   readonly database: number;
@@ -14,9 +10,25 @@ export interface WatchedKey {
    * The version that WATCH read, and when that read began, on the monotonic clock. Null until the read has succeeded.
    */
   seen: { readonly version: WatchedVersion; readonly atMs: number } | null;
+}
+
+/** The keys that a connection watches. */
+export class Watch {
+  /** The keys by their names and databases. */
+  readonly keys = new Map<string, WatchedKey>();
+  readonly hold: MemoryReservation;
   /**
-   * If WATCH failed, the reason with which the next EXEC must abort. A library may swallow the error from WATCH, and
-   * the transaction would otherwise run unprotected.
+   * Whether a WATCH has failed, so that the next EXEC must abort. A library may swallow the error from WATCH, and the
+   * transaction would otherwise run unprotected.
    */
-  refusal: string | null;
+  hasFailed = false;
+
+  constructor(account: MemoryAccount) {
+    this.hold = new MemoryReservation(account);
+  }
+}
+
+export function endWatch(client: { watched: Watch | null }): void {
+  client.watched?.hold.resize(0);
+  client.watched = null;
 }

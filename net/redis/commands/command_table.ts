@@ -13,7 +13,7 @@ import {
 } from "../client/resp_command.ts";
 import { CLUSTER } from "./cluster_commands.ts";
 import { CONNECTION } from "./connection_commands.ts";
-import { served } from "../keys/data_commands.ts";
+import { served } from "./data_commands.ts";
 import { fitsArity, keysOf } from "../datatypes/command.ts";
 import { DATA_GROUPS } from "../datatypes/step.ts";
 import { DENAMO } from "./denamo_commands.ts";
@@ -22,7 +22,6 @@ import { PUBSUB } from "./pubsub_commands.ts";
 import { SCRIPTING } from "./script_commands.ts";
 import { SENTINEL } from "./sentinel_commands.ts";
 import { checkCount, SERVER } from "./server_commands.ts";
-import { BETWEEN_DATABASES } from "../keys/several_keys.ts";
 import { TRANSACTIONS } from "./transaction_commands.ts";
 import { bulk, fields, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { NO_CONFIG_SET, NO_NOTIFICATIONS, REFUSALS } from "./refused_commands.ts";
@@ -59,7 +58,7 @@ const COMMAND: RedisCommand = {
 
 export const GROUPS: Readonly<Record<string, Commands<ControlClient>>> = {
   ...Object.fromEntries(Object.entries(DATA_GROUPS).map(([group, commands]) => [group, served(commands)])),
-  generic: { ...served(DATA_GROUPS.generic), ...BETWEEN_DATABASES, ...KEYSPACE },
+  generic: { ...served(DATA_GROUPS.generic), ...KEYSPACE },
   scripting: SCRIPTING,
   transactions: TRANSACTIONS,
   pubsub: PUBSUB,

@@ -8,6 +8,7 @@ import { type Commands, container, keyless, type RedisCommand } from "../client/
 import { bulk, fields, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { requireAdmin } from "./audit.ts";
 import { isListening } from "./pubsub_commands.ts";
+import { endWatch } from "../client/watched_key.ts";
 import type { ControlClient } from "../client/control_client.ts";
 
 /** The version of Redis whose commands this port follows. Some clients refuse older ones. */
@@ -162,7 +163,7 @@ export const CONNECTION: Commands<ControlClient> = {
   },
   reset: immediate(1, "Resets the connection to its initial state.", (client) => {
     client.transaction = null;
-    client.watched = null;
+    endWatch(client);
     client.protocol = 2;
     client.name = "";
     client.database = 0;

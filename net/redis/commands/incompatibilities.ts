@@ -11,10 +11,9 @@ import { type Arguments, word } from "../datatypes/arguments.ts";
 import { EncodedReply, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import type { Incompatibilities } from "../../../actors/kv/incompatibilities.ts";
 import type { Incompatibility } from "../../../actors/messages/overview.ts";
-import { decodeLatin1, equalBytes } from "../../../storage/util/bytes.ts";
+import { decodeLatin1 } from "../../../storage/util/bytes.ts";
 import { COMMANDS } from "./command_table.ts";
 import { MISSING_COMMANDS, MODULES, REFUSALS } from "./refused_commands.ts";
-import type { CommandCall } from "../client/resp_command.ts";
 import type { Transaction } from "../keys/transaction.ts";
 
 const ERROR_MARK = "-".charCodeAt(0);
@@ -25,7 +24,7 @@ const MAX_ERROR_BYTES = 128;
 const REASONS: readonly (readonly [RegExp, Incompatibility["reason"]])[] = [
   [/^ERR unknown (sub)?command '/, "unsupported"],
   [
-    /^ERR .*(several keys|other keys|only one key)|^EXECABORT .*only the watched key|^CROSSSLOT /,
+    /^(ERR|EXECABORT) .*(several keys|other keys|all keys and|transactions begin once)|^CROSSSLOT /,
     "several-keys",
   ],
   [/^ERR Unknown Redis command called from script/, "script-command"],
@@ -47,20 +46,6 @@ export function countRefusals(
   if (error === null) return;
   const found = REASONS.find(([pattern]) => pattern.test(error));
   if (found !== undefined) incompatibilities.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
-}
-
-/**
- * Counts a successful multi-key write, such as MSET. Commands in a transaction are skipped, because the transaction is
- * counted as a whole.
- */
-export function countMultiKeyWrite(
-  incompatibilities: Incompatibilities,
-  { command, keys, words }: CommandCall,
-  reply: RedisReply,
-): void {
-  if (keys.length < 2 || !command.isWrite || reply === "QUEUED" || errorOf(reply) !== null) return;
-  if (keys.every((key) => equalBytes(key, keys[0]!))) return;
-  incompatibilities.add("not-isolated", word(words[0]).toUpperCase());
 }
 
 function errorOf(reply: RedisReply): string | null {

@@ -6,6 +6,8 @@ import { BarePorts } from "../testing/ports.ts";
 import { simulated } from "../testing/simulated.ts";
 import { NO_PASSWORD } from "../../../actors/admin_rules/testing/users.ts";
 
+const TOO_MANY = Array.from({ length: 1_001 }, (_, n) => `k${n}`).join(" ");
+
 /** Commands, and the one count that they raise; null if they raise none. */
 const CASES: readonly (readonly [commands: string, counted: string | null])[] = [
   ["BLPOP secret 0", "unsupported BLPOP"],
@@ -21,24 +23,17 @@ const CASES: readonly (readonly [commands: string, counted: string | null])[] = 
   ["PSUBSCRIBE __keyspace@0__:*", "unsupported PSUBSCRIBE"],
   ["MULTI; SUBSCRIBE c; EXEC", "unsupported SUBSCRIBE"],
   ["MULTI; GET a; SET a 1 IFNE 2; EXEC", "unsupported SET"],
-  ["EVAL return 2 a b", "several-keys EVAL"],
-  ["EVAL redis.call('get','secret') 1 a", "several-keys EVAL"],
-  ["EVAL redis.call('get','secret') 0", "several-keys EVAL"],
-  ["EVAL redis.call('publish','c','x') 1 a", "script-command EVAL"],
-  ["RPOPLPUSH a b", "several-keys RPOPLPUSH"],
+  ["EVAL redis.call('keys','secret') 1 a", "script-command EVAL"],
   ["SORT l BY w*", "several-keys SORT"],
-  ["WATCH a b; MULTI; EXEC", "several-keys WATCH"],
-  ["WATCH a; MULTI; GET b; EXEC", "several-keys EXEC"],
-  ["MULTI; SET {t}a 1; SET {t}b 1; EXEC", "several-keys SET"],
-  ["MULTI; SET a 1; DEL b; SET c 1; EXEC", "not-isolated DEL+SET"],
-  ["MULTI; RENAME a b; EXEC", "several-keys MULTI RENAME"],
-  ["MULTI; DECR a; INCR b; EXEC", "several-keys MULTI DECR+INCR"],
-  ["MULTI; GET a; SELECT 1; GET a; EXEC", "not-isolated GET+SELECT"],
-  ["MSET a 1 b 2", "not-isolated MSET"],
-  ["MULTI; MSET a 1 b 2; EXEC", "not-isolated MSET"],
-  ["RENAME a b", "not-isolated RENAME"],
-  ["del a b", "not-isolated DEL"],
-  ["SUNIONSTORE a b", "not-isolated SUNIONSTORE"],
+  [`WATCH ${TOO_MANY}; MULTI; EXEC`, "several-keys WATCH"],
+  [`SUNIONSTORE ${TOO_MANY}`, "several-keys SUNIONSTORE"],
+  ["MULTI; INCR n; DBSIZE; EXEC", "several-keys EXEC"],
+  ["MULTI; SET a 1; FLUSHDB; SET c 1; EXEC", "not-isolated FLUSHDB+SET"],
+  [`del ${TOO_MANY}`, "not-isolated DEL"],
+  [
+    "EVAL redis.call('get','secret') 1 a; MSET a 1 b 2; RENAME a b; WATCH a b; MULTI; DECR a; INCR b; EXEC",
+    null,
+  ],
   ["MULTI; INCR n; EXPIRE n 90; PUBLISH c x; EXEC", null],
   [
     "MULTI; GET a; GET b; MSET a 1 b 2; DISCARD; MSET a 1 a 2; MSET a 1 b; MGET a b; LPUSH a x; GET; EVALSHA 0 0",
@@ -46,7 +41,7 @@ const CASES: readonly (readonly [commands: string, counted: string | null])[] = 
   ],
 ];
 
-Deno.test("status, the overview and the metrics name each refusal and transaction over several keys, and no secret", () =>
+Deno.test("status, the overview and the metrics name each refusal and each run without isolation, and no secret", () =>
   simulated(1, async (connect, cluster) => {
     const redis = await connect(0);
     const admin = await cluster.connect();
@@ -60,9 +55,8 @@ Deno.test("status, the overview and the metrics name each refusal and transactio
     }
     const status = await admin.admin("status", {});
     const metrics = metricsText(nodeMetrics(status));
-    assert(metrics.includes('denamo_redis_refused_commands_total{command="EVAL",reason="several-keys"} 3\n'));
-    assert(metrics.includes('_refused_commands_total{command="MULTI DECR+INCR",reason="several-keys"} 1\n'));
-    assert(metrics.includes('denamo_redis_multi_key_transactions_total{commands="DEL+SET"} 1\n'));
+    assert(metrics.includes('denamo_redis_refused_commands_total{command="EXEC",reason="several-keys"} 1\n'));
+    assert(metrics.includes('denamo_redis_multi_key_transactions_total{commands="FLUSHDB+SET"} 1\n'));
     await (await connect(1)).ask("XADD s");
     await cluster.sleep(5_000);
     const { members } = await admin.admin("overview", {});

@@ -8,7 +8,6 @@ import { type Arguments, parsePattern, word } from "../datatypes/arguments.ts";
 import { bulk, EncodedReply, Push, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { MAX_COUNTED, type SubscriptionQuery } from "../../../actors/messages/redis_port_protocol.ts";
 import { memoryFailure } from "../../../actors/calls/large_calls.ts";
-import { mayDo, type Role } from "../../../actors/admin_rules/users.ts";
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { replyBytesOf } from "../client/gather.ts";
@@ -21,6 +20,7 @@ import {
   type RedisCommand,
 } from "../client/resp_command.ts";
 import { isSentinelEvent } from "../pubsub/sentinel_events.ts";
+import { checkChannel, checkLength, checkMessage, publish } from "../client/publishing.ts";
 import type { ControlClient } from "../client/control_client.ts";
 import { type SubscriptionKind, topicWorkOf } from "../pubsub/subscriptions.ts";
 
@@ -53,21 +53,6 @@ export function refusalWhileListening(
   );
 }
 
-function checkLength(name: Uint8Array): void {
-  if (name.length > LIMITS.keyBytes) {
-    throw new ReplyError(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
-  }
-}
-
-function checkChannel({ user }: ControlClient, role: Role, channel: Uint8Array): void {
-  checkLength(channel);
-  if (user === null || mayDo(user, role, channel)) return;
-  if (role === "read" && isSentinelEvent(channel)) return;
-  throw new ReplyError(
-    `NOPERM user ${user.name} may not ${role === "read" ? "read" : "publish to"} this channel`,
-  );
-}
-
 /** Matches the channels on which Redis publishes keyspace notifications and cache invalidations. */
 const NOTIFICATIONS = /^(__key(space|event)@|__redis__:invalidate$)/;
 /** Matches patterns that target keyspace notifications, such as `__key*__:*`, but not general ones such as `*`. */
@@ -89,20 +74,9 @@ function publishing(isSharded: boolean, summary: string): RedisCommand<ControlCl
     summary,
     run(client, parameters) {
       const [channel, payload] = parameters as [Uint8Array, Uint8Array];
-      checkChannel(client, "write", channel);
-      if (isSentinelEvent(channel)) {
-        throw new ReplyError(
-          "NOPERM this channel is reserved for the events of Sentinel, which clients trust",
-        );
-      }
-      if (payload.length > LIMITS.valueBytes) {
-        throw new ReplyError(`ERR a message may have at most ${LIMITS.valueBytes} bytes`);
-      }
-      const { relay, subscriptions } = client.server;
       const message = { channel, payload, isSharded };
-      const elsewhere = relay.send(message);
-      const here = subscriptions.deliver(message, client);
-      return Promise.all([here, ...elsewhere]).then((counts) => counts.reduce((sum, count) => sum + count));
+      checkMessage(client, message);
+      return publish(client, message);
     },
   };
 }

@@ -7,7 +7,7 @@ import { type Arguments, word } from "../datatypes/arguments.ts";
 import { bulk, ReplyError } from "../datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "../datatypes/script_commands.ts";
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
-import { served } from "../keys/data_commands.ts";
+import { served } from "./data_commands.ts";
 import { type Commands, container, keyless, type RedisCommand } from "../client/resp_command.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import { requireAdmin, runAudited } from "./audit.ts";

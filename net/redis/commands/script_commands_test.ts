@@ -69,21 +69,20 @@ Deno.test("EVALSHA finds the script of an earlier EVAL or SCRIPT LOAD of its pip
     ]);
   }));
 
-Deno.test("a script that touches a second key or exceeds a limit changes nothing; after an error its writes stay", () =>
+Deno.test("a script that exceeds a limit changes nothing; after an error its writes stay", () =>
   simulated(4, async (connect) => {
     const client = await connect(0);
     const afterWrite = (code: string) =>
       send(client, "EVAL", `redis.call('incr', KEYS[1]) ${code}`, "1", "n");
-    assertMatch(await afterWrite("pcall(redis.pcall, 'set', 'other', 1)") as string, /only one key.*KEYS/);
-    assertMatch(await afterWrite("while true do pcall(error) end") as string, /^-ERR .*too much work/);
-    assertMatch(await afterWrite("redis.call('publish', 'c', 'm')") as string, /not 'publish'; nothing/);
-    assertMatch(await send(client, "EVAL", "redis.call('set', 'n', 1)", "0") as string, /passed in KEYS/);
-    assertMatch(await send(client, "EVAL_RO", INCREMENT, "1", "n") as string, /not allowed from read-only/);
-    for (const words of [["EVAL", INCREMENT], ["EVAL_RO", INCREMENT], ["EVALSHA", shaOf(INCREMENT)]]) {
+    for (const other of ["", "redis.call('set', 'other', 1)"]) {
       assertMatch(
-        await send(client, ...words, "2", "n", "other") as string,
-        /not supported for several keys/,
+        await afterWrite(`${other} while true do pcall(error) end`) as string,
+        /^-ERR .*too much work/,
       );
+      assertMatch(await afterWrite(`${other} redis.call('keys', '*')`) as string, /not 'keys'; nothing/);
+    }
+    for (const keys of [["1", "n"], ["2", "n", "other"]]) {
+      assertMatch(await send(client, "EVAL_RO", INCREMENT, ...keys) as string, /not allowed from read-only/);
     }
     assertEquals(await client.ask("EXISTS n other"), 0);
     assertMatch(await afterWrite("error('late')") as string, /^-ERR user_script:1: late script: /);

@@ -42,17 +42,15 @@ Deno.test("clients at all nodes that count with GET and SET IFEQ lose no update"
 Deno.test("RENAME destroys no concurrent write of the old key, and only one of two renames succeeds", async () => {
   await simulated(3, async (connect, cluster) => {
     const [a, b] = [await connect(0), await connect(1)];
-    let refused = 0;
     for (let i = 0; i < 20; i++) {
       await a.ask(`MSET k${i} old j${i} old`);
       const later = cluster.sleep(i).then(() => b.ask(`SET k${i} new`));
       const [reply] = await Promise.all([a.ask(`RENAME k${i} moved${i}`), later]);
-      if (String(reply).startsWith("-ERR another client changed the key")) refused++;
+      assertEquals(reply, "OK");
       assert((await a.ask(`MGET k${i} moved${i}`) as string[]).includes("new"), `round ${i}`);
       const replies = await Promise.all([a.ask(`RENAME j${i} a${i}`), b.ask(`RENAME j${i} b${i}`)]);
       assertEquals(replies.filter((reply) => reply === "OK").length, 1);
     }
-    assert(refused > 0, "no SET came between the steps of a rename");
   });
 });
 

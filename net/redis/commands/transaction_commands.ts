@@ -1,44 +1,61 @@
 /** The commands that begin and end a transaction. `../keys/transaction.ts` runs it. */
 
-import { equalBytes } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { ControlClient } from "../client/control_client.ts";
+import { gather } from "../client/gather.ts";
+import { type Commands, keyless, type RedisCommand } from "../client/resp_command.ts";
+import { endWatch, Watch, type WatchedKey } from "../client/watched_key.ts";
 import type { Arguments } from "../datatypes/arguments.ts";
 import { ALL_KEYS } from "../datatypes/command.ts";
+import { idOf } from "../datatypes/key_space.ts";
 import { type RedisReply, ReplyError } from "../datatypes/reply.ts";
-import { type Commands, keyless, type RedisCommand } from "../client/resp_command.ts";
-import type { ControlClient } from "../client/control_client.ts";
 import { watch } from "../keys/store.ts";
 import { Transaction } from "../keys/transaction.ts";
-import type { WatchedKey } from "../client/watched_key.ts";
 
-const SECOND_KEY = "WATCH is not supported for several keys: a transaction is atomic for one key";
+/** The memory that a watched key takes besides two copies of its name. The first key of a connection is free. */
+const WATCHED_BYTES = 512;
 
 /**
- * Implements WATCH. It is registered as soon as it arrives, so that it applies to the next EXEC. Only its read of the
- * key waits for earlier commands on that key.
+ * Implements WATCH. It is registered as soon as it arrives, so that it applies to the next EXEC. Only its reads wait
+ * for earlier commands on their keys.
  */
-function beginWatch(client: ControlClient, keys: Arguments): RedisReply | Promise<RedisReply> {
+function beginWatch(client: ControlClient, names: Arguments): RedisReply | Promise<RedisReply> {
   if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
-  const { database, watched: earlier } = client;
-  const key = keys[0]!.slice();
-  const watched: WatchedKey = client.watched ??= { key, database, seen: null, refusal: null };
-  // After a failed WATCH, accept a new one on any single key. Libraries do not send UNWATCH in that case, so they must
-  // be able to reach EXEC, which aborts and clears the failure.
-  const first = watched.refusal === null ? watched : { key, database };
-  if (first.database !== database || keys.some((other) => !equalBytes(other, first.key))) {
-    watched.refusal = SECOND_KEY;
-    throw new ReplyError(`ERR ${SECOND_KEY}`);
+  const { database, server: { environment: { clock } } } = client;
+  const watched = client.watched ??= new Watch(client.account);
+  // Libraries do not send UNWATCH after a failed WATCH, so they must be able to reach EXEC, which clears the failure.
+  if (watched.hasFailed) return "OK";
+  const added: WatchedKey[] = [];
+  for (const name of names) {
+    const id = idOf(name, database);
+    if (watched.keys.has(id)) continue;
+    const refusal = reserve(watched, name);
+    watched.hasFailed = refusal !== null;
+    if (refusal !== null) throw refusal;
+    added.push(watched.keys.getOrInsert(id, { key: name.slice(), database, seen: null }));
   }
-  if (earlier !== null) return "OK";
-  return client.runner.inKeyOrder([key], async () => {
-    const atMs = client.server.environment.clock.now();
+  return client.runner.inKeyOrder(added.map(({ key }) => key), async () => {
+    const atMs = clock.now();
     try {
-      watched.seen = { version: (await watch(client, key)).watched, atMs };
+      await gather(
+        added,
+        async (own) => own.seen = { version: await watch(client, own.key, database), atMs },
+      );
       return "OK";
     } catch (error) {
-      watched.refusal = "WATCH has failed";
+      watched.hasFailed = true;
       throw error;
     }
   });
+}
+
+/** Reserves the memory for one more watched key. Returns why the key cannot be watched, or null. */
+function reserve({ keys, hold }: Watch, name: Uint8Array): ReplyError | null {
+  if (keys.size === LIMITS.transactionKeys) {
+    return new ReplyError(`ERR several keys can be watched only up to a limit of ${LIMITS.transactionKeys}`);
+  }
+  if (keys.size === 0 || hold.tryTake(WATCHED_BYTES + 2 * name.length)) return null;
+  return new ReplyError("ERR this node has no memory for more watched keys now");
 }
 
 /** Clears a connection's transaction and its WATCH, and returns the transaction. */
@@ -46,7 +63,7 @@ function endTransaction(client: ControlClient, name: string) {
   const { transaction } = client;
   if (transaction === null) throw new ReplyError(`ERR ${name} without MULTI`);
   client.transaction = null;
-  client.watched = null;
+  endWatch(client);
   return transaction;
 }
 
@@ -61,7 +78,7 @@ export const TRANSACTIONS: Commands<ControlClient> = {
     return "OK";
   }),
   exec: immediate(
-    "Runs a transaction: atomically on one key, or as a batch on several keys.",
+    "Runs the commands of a transaction atomically.",
     (client) => endTransaction(client, "EXEC").execute(),
   ),
   discard: immediate("Discards the commands of a transaction, and ends WATCH.", (client) => {
@@ -69,12 +86,12 @@ export const TRANSACTIONS: Commands<ControlClient> = {
     return "OK";
   }),
   watch: {
-    ...immediate("Watches one key: the next EXEC runs only if it has not changed.", beginWatch),
+    ...immediate("Watches keys: the next EXEC runs only if none has changed.", beginWatch),
     arity: -2,
     keys: ALL_KEYS,
   },
   unwatch: keyless(1, "Ends WATCH.", (client) => {
-    client.watched = null;
+    endWatch(client);
     return "OK";
   }),
 };

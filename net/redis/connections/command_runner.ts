@@ -1,32 +1,24 @@
 /**
  * Runs the commands of one connection. The session (`session.ts`) reads each command, decides when it may begin, and
- * sends its reply. In between, this module checks the login, redirects the command or adds it to a transaction, and
- * keeps the commands in their order: all of them (`../ordering/sequence.ts`), or only those of each key
- * (`../ordering/task_order.ts`).
+ * sends its reply. In between, this module checks the login, and redirects the command, adds it to a transaction,
+ * or hands it to the scheduler (`../ordering/scheduler.ts`).
  */
 
 import { reportBug } from "../../../actors/calls/bugs.ts";
 import { type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../../actors/kv/slow_log.ts";
-import { overlapReads } from "../ordering/overlapped_reads.ts";
-import type { PipelineOrder } from "../options/port_options.ts";
-import { Sequence, type Starter } from "../ordering/sequence.ts";
-import { RequestFailed } from "../keys/store.ts";
-import { STALE } from "../../../actors/messages/coordinator_protocol.ts";
-import type { OnReplySent } from "../ordering/pipeline.ts";
-import { TaskOrder } from "../ordering/task_order.ts";
+import type { OnReplySent } from "../ordering/replies.ts";
+import type { Scheduler } from "../ordering/scheduler.ts";
 import { refusalWhileListening } from "../commands/pubsub_commands.ts";
-import { sharedKeyOf } from "../keys/data_commands.ts";
-import { runTogether, type SharedCall } from "../ordering/shared_step.ts";
-import { countMultiKeyWrite, countRefusals } from "../commands/incompatibilities.ts";
+import { countRefusals } from "../commands/incompatibilities.ts";
 import { movedFor, type Redirects } from "../discovery/slot_map.ts";
 import { ARGUMENT_OVERHEAD_BYTES } from "../protocol/command_reader.ts";
 import { findCommand } from "../commands/command_table.ts";
 import { sampleCommands } from "../commands/sampled_commands.ts";
-import { MAX_KEYS, replyBytesOf } from "../client/gather.ts";
+import { replyBytesOf } from "../client/gather.ts";
 import type { ControlClient } from "../client/control_client.ts";
 import type { Transaction } from "../keys/transaction.ts";
-import { ALREADY_SENT } from "../keys/transaction_execution.ts";
+import { ALREADY_SENT } from "../keys/split_transaction.ts";
 import { type CommandCall, UnknownCommand } from "../client/resp_command.ts";
 
 const NO_LOGIN = "NOAUTH Authentication required.";
@@ -36,48 +28,22 @@ interface RunnerSession extends ControlClient {
   transaction: Transaction | null;
 }
 
-export class CommandRunner implements Starter {
+export class CommandRunner {
   /**
    * In Cluster mode, the redirects as of the start of the pipeline. They stay fixed during it, so that a command cannot
    * overtake an earlier command for the same key that was answered with MOVED.
    */
   #redirects: Redirects | undefined;
-  readonly #order = new TaskOrder<SharedCall>();
-  readonly #sequence: Sequence | null;
+  readonly #scheduler: Scheduler;
   readonly #session: RunnerSession;
 
-  constructor(session: RunnerSession, order: PipelineOrder) {
+  constructor(session: RunnerSession, scheduler: Scheduler) {
     this.#session = session;
-    this.#sequence = order === "sequence" ? new Sequence(this) : null;
+    this.#scheduler = scheduler;
   }
 
   onNewPipeline(): void {
     this.#redirects = this.#session.server.slots?.redirects;
-  }
-
-  /** Whether the command would be batched into an atomic step that is already queued for its key. */
-  wouldShareStep(call: CommandCall | ReplyError): boolean {
-    if (call instanceof ReplyError) return false;
-    return this.#sequence?.wouldShareStep(call) ?? this.canJoin(call);
-  }
-
-  /** See {@link Sequence.widthFor}. */
-  widthFor(call: CommandCall): number {
-    return this.#sequence?.widthFor(call) ?? 1;
-  }
-
-  now(): number {
-    return this.#session.server.environment.clock.now();
-  }
-
-  /** Refuses the commands that still wait for their turn. They are the last ones of the pipeline, and have not run. */
-  dropWaiting(): void {
-    this.#sequence?.dropWaiting(new RequestFailed(STALE));
-  }
-
-  canJoin(call: CommandCall): boolean {
-    const key = sharedKeyOf(call);
-    return key !== null && this.#order.findJoinable(key, !call.command.isWrite) !== null;
   }
 
   /** Refuses a command, adds it to the open transaction, or starts it. Returns its reply. */
@@ -99,23 +65,18 @@ export class CommandRunner implements Starter {
     const { command } = call;
     if (meant !== words) call = findCommand(meant) as CommandCall;
     if (session.transaction !== null) return session.transaction.add(call, sizeOf(meant));
-    // The pipeline has already made these commands wait for all earlier ones that they must not overtake.
+    // The scheduler has already made these commands wait for all earlier ones that they must not overtake.
     if (command.publishes) return this.#run(call);
-    if (this.#sequence === null || call.keys.length === 0) return this.start(call);
-    return this.#sequence.add(call, command, sizeOf(meant));
+    const begun = call;
+    // If the client has disconnected by then, a command that only reads is skipped.
+    const work = () => session.isClosed && !command.isWrite ? null : this.#run(begun);
+    return call.keys.length === 0
+      ? session.whenRead(work)
+      : this.#scheduler.add(call, command, sizeOf(meant), work);
   }
 
-  /**
-   * Runs `work` after the earlier commands that use the same keys. If the client is behind in reading its replies,
-   * `work` also waits for it to catch up, so that replies do not fill the memory.
-   */
-  inKeyOrder(
-    keys: readonly Uint8Array[],
-    work: () => RedisReply | Promise<RedisReply>,
-    isRead = false,
-  ): RedisReply | Promise<RedisReply> {
-    // A command with `MAX_KEYS` keys or more runs alone, so it need not be queued for each of its keys.
-    return this.#order.run(keys.length < MAX_KEYS ? keys : [], () => this.#session.whenRead(work), isRead);
+  inKeyOrder(keys: readonly Uint8Array[], work: () => Promise<RedisReply>): Promise<RedisReply> {
+    return this.#scheduler.addWork(keys, work);
   }
 
   /**
@@ -141,7 +102,6 @@ export class CommandRunner implements Starter {
       }
       if (this.#session.isLoggedIn) countRefusals(metrics.incompatibilities, words, reply, ended);
       if (call instanceof ReplyError) return;
-      countMultiKeyWrite(metrics.incompatibilities, call, reply);
       const elapsedMs = clock.now() - startedAt;
       if (elapsedMs < SLOW_REQUEST_MS) return;
       const sizeBytes = sizeOf(words) + (ended?.sizeBytes ?? 0) + replyBytes;
@@ -177,42 +137,6 @@ export class CommandRunner implements Starter {
     if (this.#redirects === undefined || keys.length === 0 || this.#session.watched !== null) return null;
     const moved = movedFor(this.#redirects, keys);
     return this.#session.transaction === null ? moved : this.#session.transaction.redirect(moved);
-  }
-
-  /** Run a command in key order. If the client has disconnected by then, a command that only reads keys is skipped. */
-  start(call: CommandCall): RedisReply | Promise<RedisReply> {
-    const key = sharedKeyOf(call);
-    if (key !== null) return new Promise((answer) => this.share(key, [{ call, answer }]));
-    const isRead = !call.command.isWrite;
-    return this.inKeyOrder(
-      call.keys,
-      () => this.#session.isClosed && isRead ? null : this.#run(call),
-      isRead,
-    );
-  }
-
-  share(key: Uint8Array, calls: readonly SharedCall[]): void {
-    const isRead = calls.every(({ call }) => !call.command.isWrite);
-    this.#order.share(key, calls, this.#runTogether, isRead);
-  }
-
-  overlap(reads: readonly SharedCall[]): void {
-    const run = (call: CommandCall): Promise<RedisReply> =>
-      Promise.resolve(this.start(call)).catch((error) => this.errorReplyOf(error));
-    overlapReads(this.#session, reads, run).catch((error) => this.#failAll(reads, error));
-  }
-
-  get hasPeers(): boolean {
-    return this.#session.server.options.ring().members.length > 1;
-  }
-
-  readonly #runTogether = (calls: readonly SharedCall[]): Promise<void> =>
-    runTogether(this.#session, calls).catch((error) => this.#failAll(calls, error));
-
-  /** Answers the calls that have no reply yet with an error. */
-  #failAll(calls: readonly SharedCall[], error: unknown): void {
-    const reply = this.errorReplyOf(error);
-    for (const { answer } of calls) answer(reply);
   }
 
   /** Run a command. An error that it throws becomes an error reply. A promise that it returns may still reject. */

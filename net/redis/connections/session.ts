@@ -2,9 +2,10 @@
  * The connection of one Redis client. A command passes through these stages:
  *
  *  1. `session_input.ts` reads it, as soon as the node's budget has memory for it.
- *  2. It waits for room in the pipeline (`../ordering/pipeline.ts`), and for a time slice. No further input is parsed
- *  meanwhile. 3. `command_runner.ts` runs it. A command on keys becomes calls of `Kv` (`../keys/store.ts`). 4. Its
- *  reply waits in the pipeline for all earlier ones, and `session_output.ts` sends it.
+ *  2. It waits for room in the pipeline (`../ordering/scheduler.ts`), and for a time slice. No further input is parsed
+ *     meanwhile.
+ *  3. `command_runner.ts` runs it. A command on keys becomes calls of `Kv` (`../keys/store.ts`).
+ *  4. Its reply waits for all earlier ones (`../ordering/replies.ts`), and `session_output.ts` sends it.
  *
  * On an overloaded node the calls wait in step 3 (`BACKPRESSURE` in `actors/kv/overload_policy.ts`). So the pipeline
  * fills, the session stops reading, and TCP slows the client down.
@@ -47,10 +48,10 @@ import type { MemoryAccount, MemoryGrant, MemoryReservation } from "../../../act
 import { memoryFailure } from "../../../actors/calls/large_calls.ts";
 import { RequestFailed } from "../keys/store.ts";
 import type { SharedBytes } from "../protocol/shared_bytes.ts";
-import type { WatchedKey } from "../client/watched_key.ts";
+import { endWatch, type Watch } from "../client/watched_key.ts";
 import { LoginAllowance } from "./login_allowance.ts";
-import { MAX_WEIGHT } from "../ordering/command_weight.ts";
-import { hasEffect, keysOf, Pipeline } from "../ordering/pipeline.ts";
+import { hasEffect, type OnReplySent, Replies } from "../ordering/replies.ts";
+import { keysOf, Scheduler } from "../ordering/scheduler.ts";
 import { pipelineOrderOf } from "../options/port_options.ts";
 import { requireKnownMasters } from "../commands/known_masters.ts";
 import { withoutRetry } from "../protocol/retry_errors.ts";
@@ -102,16 +103,19 @@ export class Session implements ControlClient, DismissibleSession {
   name = "";
   readonly library = new Map<string, string>();
   transaction: Transaction | null = null;
-  watched: WatchedKey | null = null;
+  watched: Watch | null = null;
   writes = 0;
-  onRead: ControlClient["onRead"] = null;
   readonly firstMapVersion: number;
   knownMapVersion: number;
+
+  /** See `SchedulerOwner.awaitsSlice`. */
+  awaitsSlice = false;
 
   readonly account: MemoryAccount;
   readonly runner: CommandRunner;
   readonly #input: SessionInput;
-  readonly #pipeline: Pipeline;
+  readonly #scheduler: Scheduler;
+  readonly #replies: Replies;
   readonly #output: SessionOutput;
   /**
    * Limits the bytes and time that the client may use before it logs in. Null once logged in, or if no login is needed.
@@ -149,10 +153,10 @@ export class Session implements ControlClient, DismissibleSession {
         this.close();
       },
     });
-    const order = pipelineOrderOf(server.options);
-    this.runner = new CommandRunner(this, order);
+    this.#scheduler = new Scheduler(this, pipelineOrderOf(server.options));
+    this.runner = new CommandRunner(this, this.#scheduler);
     this.#input = new SessionInput(this);
-    this.#pipeline = new Pipeline(this, order, (reply) => this.#send(reply), () => this.#onProgress());
+    this.#replies = new Replies(this, (reply) => this.#send(reply), () => this.#onProgress());
     this.#output = new SessionOutput(this, {
       onTraffic: (count) => {
         this.#onTraffic(count);
@@ -177,14 +181,14 @@ export class Session implements ControlClient, DismissibleSession {
     } catch (error) {
       if (error instanceof ProtocolError) {
         if (this.#refusedCount === 0) {
-          this.#pipeline.add(new ReplyError(`ERR ${error.message}`), null, MAX_WEIGHT);
+          this.#replies.add(new ReplyError(`ERR ${error.message}`), null);
         }
         await this.#sendLastReplies();
       } else if (error instanceof NetworkError) this.#onHangUp();
       else throw error;
     } finally {
       this.close();
-      this.#pipeline.incoming.resize(0);
+      this.#replies.incoming.resize(0);
     }
   }
 
@@ -198,7 +202,7 @@ export class Session implements ControlClient, DismissibleSession {
       this.#hasWaitingCommand = words !== null;
       this.#allowance?.check(words === null ? "read" : "reply");
       const lackingBytes = this.#lackingBytes(words);
-      if (!this.#pipeline.incoming.tryTake(lackingBytes)) await this.#pause(this.#awaitMemory(lackingBytes));
+      if (!this.#replies.incoming.tryTake(lackingBytes)) await this.#pause(this.#awaitMemory(lackingBytes));
       if (this.isClosed) return;
       if (words === null) {
         if (this.#phase === "refusing") await this.#skipCommands();
@@ -236,17 +240,17 @@ export class Session implements ControlClient, DismissibleSession {
 
   /** Returns how much more memory must be reserved for the next command. `words` is null if it is still incomplete. */
   #lackingBytes(words: Uint8Array[] | null): number {
-    if (this.#phase === "refusing") return -this.#pipeline.incoming.sizeBytes;
+    if (this.#phase === "refusing") return -this.#replies.incoming.sizeBytes;
     if (!this.#beginsCommands) return 0;
     const commandBytes = words === null
       ? this.#input.reader.announcedBytes
       : sizeOf(words) + namedScriptBytes(this, words);
-    return commandBytes + (this.transaction?.sizeBytes ?? 0) - this.#pipeline.incoming.sizeBytes;
+    return commandBytes + (this.transaction?.sizeBytes ?? 0) - this.#replies.incoming.sizeBytes;
   }
 
   /** Resolves when the memory for the next command has been reserved, or the session no longer starts commands. */
   async #awaitMemory(sizeBytes: number): Promise<void> {
-    const { incoming } = this.#pipeline;
+    const { incoming } = this.#replies;
     let grant: MemoryGrant | undefined;
     const wait = incoming.wait(sizeBytes, (result) => {
       grant = result;
@@ -264,8 +268,8 @@ export class Session implements ControlClient, DismissibleSession {
     this.#input.onExhausted();
     this.#continueFinishing();
     this.#continueRefusing();
-    this.account.isReceiving = this.#pipeline.incoming.sizeBytes > 0;
-    if (this.#pipeline.isEmpty) this.#input.stopWatching();
+    this.account.isReceiving = this.#replies.incoming.sizeBytes > 0;
+    if (this.#replies.isEmpty) this.#input.stopWatching();
     return this.#input.read(this.#parsesInput ? "parse" : "discard", this.#allowance?.inputBytes);
   }
 
@@ -274,7 +278,7 @@ export class Session implements ControlClient, DismissibleSession {
     this.account.isReceiving = false;
     this.#input.onRead(count);
     if (count === null) return this.#onHangUp();
-    if (this.#pipeline.isEmpty) this.#pipelineBeganAt = this.#input.arrivedAt;
+    if (this.#replies.isEmpty) this.#pipelineBeganAt = this.#input.arrivedAt;
     this.#staleness.dismissIfStale();
     this.#allowance?.onInput(count);
     if (this.#parsesInput) this.#input.reader.fed(count);
@@ -284,22 +288,28 @@ export class Session implements ControlClient, DismissibleSession {
    * Starts a command. Returns a promise if the command must first wait for room in the pipeline or for a time slice.
    */
   #beginInTurn(words: Uint8Array[]): Promise<void> | void {
-    const pipeline = this.#pipeline;
+    const scheduler = this.#scheduler;
     const call = findCommand(words);
     const ended = call instanceof ReplyError || call.command !== TRANSACTIONS.exec ? null : this.transaction;
     const keys = ended === null ? keysOf(call) : ended.keys();
-    const weight = pipeline.weigh(call, keys, sizeOf(words), this.runner.wouldShareStep(call));
-    const room = pipeline.announce(call, weight);
-    const begin = () =>
-      scheduleCommand(this, words.length + (ended?.wordCount ?? 0), () => {
+    const demand = scheduler.announce(call, keys, sizeOf(words));
+    const begin = () => {
+      this.awaitsSlice = true;
+      return scheduleCommand(this, words.length + (ended?.wordCount ?? 0), () => {
+        this.awaitsSlice = false;
         this.#hasWaitingCommand = false;
         if (this.#phase === "refusing") this.#refusedCount++;
         if (this.isClosed || this.#staleness.dismissIfStale() || !this.#beginsCommands) return;
-        const onSent = this.runner.observe(call, words, ended);
-        const reply = this.runner.take(call, words);
-        pipeline.add(reply, weight < MAX_WEIGHT ? keys : null, weight, onSent, hasEffect(call));
+        const observe = this.runner.observe(call, words, ended);
+        const onSent: OnReplySent = (reply, replyBytes) => {
+          scheduler.onSent(demand, replyBytes);
+          observe(reply, replyBytes);
+        };
+        scheduler.onBegin(demand);
+        this.#replies.add(this.runner.take(call, words), demand.keys, onSent, hasEffect(call));
       });
-    const isDue = () => pipeline.hasRoom(room) || !this.#beginsCommands;
+    };
+    const isDue = () => scheduler.hasRoom(demand) || !this.#beginsCommands;
     return isDue() ? begin() : this.#until(isDue).then(begin);
   }
 
@@ -332,12 +342,16 @@ export class Session implements ControlClient, DismissibleSession {
 
   /** Whether a write behind the reply that is being sent has begun, or may be in the remaining input. */
   get #mayWriteLater(): boolean {
-    if (this.#pipeline.hasEffects) return true;
+    if (this.#replies.hasEffects) return true;
     return this.#beginsCommands && this.#hasUnstartedInput;
   }
 
   get #hasUnstartedInput(): boolean {
     return this.#hasWaitingCommand || this.#input.hasUnparsed;
+  }
+
+  get hasUnparsedInput(): boolean {
+    return this.#input.hasUnparsed;
   }
 
   get delaysRetryErrors(): boolean {
@@ -421,7 +435,7 @@ export class Session implements ControlClient, DismissibleSession {
    * back until the session begins to close, because the client would otherwise reuse the connection.
    */
   #continueRefusing(): void {
-    const isOutputIdle = this.#pipeline.isEmpty && !this.#output.isFlushing;
+    const isOutputIdle = this.#replies.isEmpty && !this.#output.isFlushing;
     if (!isOutputIdle || !this.#canSend) return;
     if (this.#phase === "refusing" && this.#refusedCount <= 1) {
       this.#finishBy = Math.min(this.#finishBy, this.#now() + REFUSED_PIPELINE_MS);
@@ -454,6 +468,7 @@ export class Session implements ControlClient, DismissibleSession {
     this.#phase = "closed";
     this.connection.close();
     this.account.close();
+    endWatch(this);
     this.#output.clear();
     this.#wake();
   }
@@ -462,7 +477,9 @@ export class Session implements ControlClient, DismissibleSession {
   sweep(): void {
     this.#staleness.sweep(this.#isSubscriber);
     // Commands that wait for their turn would run one by one, and outlast the shutdown.
-    if (this.#phase === "answering" && this.#now() >= this.#finishBy) this.runner.dropWaiting();
+    if (this.#phase === "answering" && this.#now() >= this.#finishBy) {
+      this.#scheduler.dropWaiting(new RequestFailed(STALE));
+    }
     // Abort a long command so that it replies before a stopping node closes the connection. Without a reply, its client
     // would resend the whole command.
     if (this.#phase === "answering" && this.#now() >= this.#finishBy + HANG_UP_MS) this.dismiss();
@@ -564,7 +581,7 @@ export class Session implements ControlClient, DismissibleSession {
   }
 
   get idleMs(): number {
-    return this.#pipeline.isEmpty ? this.#now() - this.#lastActiveAt : 0;
+    return this.#replies.isEmpty ? this.#now() - this.#lastActiveAt : 0;
   }
 
   get unreadBytes(): number {
@@ -572,11 +589,11 @@ export class Session implements ControlClient, DismissibleSession {
   }
 
   reservationOf(key?: Uint8Array): MemoryReservation {
-    return this.#pipeline.reservationOf(key);
+    return this.#replies.reservationOf(key);
   }
 
   isNext(hold: MemoryReservation): boolean {
-    return hold === this.#pipeline.firstReservation;
+    return hold === this.#replies.firstReservation;
   }
 
   requireKnownMasters(): Promise<void> {
@@ -618,7 +635,7 @@ export class Session implements ControlClient, DismissibleSession {
   }
 
   get #owesReplies(): boolean {
-    return !this.#pipeline.isEmpty || this.#output.isFlushing || this.#refusedCount > 0;
+    return !this.#replies.isEmpty || this.#output.isFlushing || this.#refusedCount > 0;
   }
 
   #wake(): void {

@@ -17,7 +17,7 @@ import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 /**
  * Serve a client that sends `commands`, and then ends its half of the connection. The store has every key, and its name
  * is the value. `answer` lets the read of a key end. `more` answers other requests. `replies` resolves to everything
- * that the client received.
+ * that the client received. Commands on several keys run key by key.
  */
 function served(
   commands: readonly string[],
@@ -59,7 +59,8 @@ function served(
     options: {
       hasUsers: false,
       isOrdered: more.isOrdered,
-      ring: () => ringOf(3),
+      splitsTransactions: true,
+      ring: () => ringOf(1),
       peers: { cutOffs: { count: 0, wasCutOffSince: () => false, wasDelayedByCutOff: () => false } },
       metrics: new RequestMetrics(),
       wallMs: () => 0,
@@ -103,7 +104,7 @@ for (const isOrdered of [undefined, false]) {
     for (const key of [...reads.keys()].slice(1)) answer(key);
     await macrotask();
     assertEquals([...reads.keys()], ["slow"], "the next commands wait until values were sent");
-    assertEquals(await maxReads({ reads, answer }), 30);
+    assertEquals(await maxReads({ reads, answer }), isOrdered === false ? 30 : 10);
     assertEquals(
       await replies,
       shown("slow") + lines.map((line) => `*10\r\n${line.map(shown).join("")}`).join(""),
@@ -111,7 +112,7 @@ for (const isOrdered of [undefined, false]) {
   });
 }
 
-Deno.test("a transaction reads only a few keys at a time, to limit the memory that unsent values use", async () => {
+Deno.test("a split transaction reads only a few keys at a time, to limit the memory that unsent values use", async () => {
   const { replies, ...store } = served([
     "MULTI",
     "GET x",

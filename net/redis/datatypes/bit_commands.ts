@@ -218,7 +218,7 @@ export const BIT_COMMANDS: DataCommands = {
     arity: -4,
     keys: [2, -1, 1],
     isWrite: true,
-    isStore: true,
+    destination: 0,
     summary: "Combines strings with AND, OR, XOR or NOT, and writes the result to the first key.",
     run: combine,
   },

@@ -28,12 +28,16 @@ export interface CommandSignature {
   readonly findDestination?: (words: Arguments) => Uint8Array | undefined;
   /** Whether the command may change keys. */
   readonly isWrite?: boolean;
+  /** If the command writes only one of its keys and merely reads the others, as SUNIONSTORE does: that key's index. */
+  readonly destination?: number;
+  /** Whether the command runs a script, which may also use keys that the command does not name. */
+  readonly isScript?: boolean;
+  /** Whether this call names a second database, as MOVE does. */
+  readonly namesDatabase?: (words: Arguments) => boolean;
   readonly summary: string;
 }
 
 export interface DataCommand extends CommandSignature {
-  /** Whether the command writes only its first key, and merely reads the others, as SUNIONSTORE does. */
-  readonly isStore?: boolean;
   /**
    * Whether the command might do nothing but delete its key, so that a full disk is no reason to refuse it early.
    */
@@ -73,7 +77,7 @@ export function fitsArity({ arity }: CommandSignature, words: Arguments): boolea
 
 /** Returns the arguments that are keys. `words` begins with the name of the command, and must fit its arity. */
 export function keysOf(
-  { keys, keyCountAt, findDestination }: CommandSignature,
+  { keys, keyCountAt, findDestination, isScript }: CommandSignature,
   words: Arguments,
 ): Uint8Array[] {
   const destination = findDestination?.(words);
@@ -87,7 +91,14 @@ export function keysOf(
   // An invalid key count yields no keys here. The command reports the error when it runs.
   const count = /^\d+$/.test(word(words[keyCountAt])) ? Number(word(words[keyCountAt])) : 0;
   const from = keyCountAt + 1;
-  return from + count > words.length ? found : found.concat(words.slice(from, from + count));
+  if (from + count > words.length) return found;
+  // Libraries pass the empty key to a script in place of one that it does not need.
+  return found.concat(words.slice(from, from + count).filter(({ length }) => length > 0 || !isScript));
+}
+
+/** Returns how a command uses the key with this index among its keys. */
+export function roleOf({ isWrite, destination }: CommandSignature, index: number): "read" | "write" {
+  return isWrite && (destination ?? index) === index ? "write" : "read";
 }
 
 /** Counts the elements for which `isCounted` returns true. */

@@ -1,8 +1,16 @@
-/** Commands for keys of any type. The Redis port splits those that write several keys into one step for each key. */
+/** Commands for keys of any type. */
 
-import { type Arguments, NO_SUCH_KEY, parseInteger, SYNTAX_ERROR, word, wrongArity } from "./arguments.ts";
-import { ALL_KEYS, countIf, type DataCommand, type DataCommands, reads, TWO_KEYS } from "./command.ts";
-import type { KeySpace } from "./key_space.ts";
+import {
+  type Arguments,
+  NO_SUCH_KEY,
+  parseDatabase,
+  parseInteger,
+  SYNTAX_ERROR,
+  word,
+  wrongArity,
+} from "./arguments.ts";
+import { ALL_KEYS, countIf, type DataCommand, type DataCommands, KEY, reads, TWO_KEYS } from "./command.ts";
+import type { KeySpace, KeyState } from "./key_space.ts";
 import { type RedisReply, ReplyError } from "./reply.ts";
 
 function deleting(summary: string): DataCommand {
@@ -35,16 +43,34 @@ function renaming(summary: string, replaces: boolean): DataCommand {
   return { arity: 3, keys: TWO_KEYS, isWrite: true, summary, run };
 }
 
-/** Implements COPY within one database. The Redis port handles the DB option, because a step sees only one database. */
 function copy(space: KeySpace, [source, destination, ...options]: Arguments): RedisReply {
-  if (options.some((option) => word(option) !== "replace")) throw new ReplyError(SYNTAX_ERROR);
-  const [from, to] = [space.key(source!), space.key(destination!)];
-  if (from === to) throw new ReplyError("ERR source and destination objects are the same");
-  if (!from.exists) return 0;
-  const mayReplace = options.length > 0;
-  if (to.exists && !mayReplace) return 0;
-  to.overwrite(from.value());
+  let database: number | undefined;
+  let mayReplace = false;
+  for (let at = 0; at < options.length; at++) {
+    if (word(options[at]) === "replace") mayReplace = true;
+    else if (word(options[at]) === "db" && at + 1 < options.length) database = parseDatabase(options[++at]!);
+    else throw new ReplyError(SYNTAX_ERROR);
+  }
+  return Number(copyKey(space.key(source!), space.key(destination!, database), mayReplace));
+}
+
+function move(space: KeySpace, [name, database]: Arguments): RedisReply {
+  const to = space.key(name!, parseDatabase(database!));
+  const from = space.key(name!);
+  if (!copyKey(from, to, false)) return 0;
+  from.overwrite(null);
   return 1;
+}
+
+/** Returns whether the value was copied. */
+function copyKey(from: KeyState, to: KeyState, mayReplace: boolean): boolean {
+  if (from === to) throw new ReplyError("ERR source and destination objects are the same");
+  if (!from.exists || (to.exists && !mayReplace)) return false;
+  const value = from.value()!;
+  // A later command may change the source's string in place.
+  to.space.spend(value.value.length / 32);
+  to.overwrite({ ...value, value: value.value.slice() });
+  return true;
 }
 
 const REFCOUNT_HELP = "REFCOUNT: Returns 1, because keys share no values.";
@@ -97,13 +123,23 @@ export const GENERIC_COMMANDS: DataCommands = {
     summary: `Supports only ${USAGE_HELP}`,
     run: measure,
   },
-  rename: renaming("Renames a key. If it fails, both keys may exist, but never neither.", true),
+  rename: renaming("Renames a key.", true),
   renamenx: renaming("Like RENAME, if the new key does not exist.", false),
   copy: {
     arity: -3,
     keys: TWO_KEYS,
     isWrite: true,
+    destination: 1,
+    namesDatabase: (words) => words.slice(3).some((option) => word(option) === "db"),
     summary: "Copies a value to another key. Options: REPLACE, DB.",
     run: copy,
+  },
+  move: {
+    arity: 3,
+    keys: KEY,
+    isWrite: true,
+    namesDatabase: () => true,
+    summary: "Like RENAMENX, to the same key of another database.",
+    run: move,
   },
 };

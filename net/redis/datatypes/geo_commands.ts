@@ -258,7 +258,7 @@ function searchingRadius(from: "fromlonlat" | "frommember", mayStore: boolean): 
   return {
     ...command,
     isWrite: true,
-    isStore: true,
+    destination: 0,
     findDestination: (words) => translate(words.slice(1)).destination,
   };
 }
@@ -281,7 +281,7 @@ export const GEO_COMMANDS: DataCommands = {
     arity: -8,
     keys: TWO_KEYS,
     isWrite: true,
-    isStore: true,
+    destination: 0,
     summary: "Like GEOSEARCH, but writes the result to the first key. Returns its size.",
     run: storeFound,
   },

@@ -158,7 +158,7 @@ export const HYPERLOGLOG_COMMANDS: DataCommands = {
     arity: -2,
     keys: ALL_KEYS,
     isWrite: true,
-    isStore: true,
+    destination: 0,
     summary: "Adds the elements of the other keys to the first key.",
     run(space, names) {
       store(space.key(names[0]!), union(space, names));

@@ -32,6 +32,13 @@ export class StepAborted extends Error {
   }
 }
 
+/**
+ * Why a step on one key stops if its script needs more than that key. The Redis port recognizes this text, and runs the
+ * step again as a transaction.
+ */
+export const NEEDS_TRANSACTION =
+  "a script that uses other keys or publishes a message needs a transaction; nothing was changed";
+
 /** A script of EVAL, with its arguments. */
 export interface ScriptCall {
   readonly source: Uint8Array;
@@ -52,10 +59,21 @@ export function conflictError(): ReplyError {
   return new ReplyError(`ERR ${CONFLICT}`);
 }
 
+/** What a step gets if it runs in a transaction, where scripts may use any key, and may publish. */
+export interface StepGuard {
+  /** @throws {ReplyError} if the key is invalid, or forbidden to the step's user */
+  checkKey(name: Uint8Array, role: "read" | "write"): void;
+  /** Keeps a message until the commit, and returns the reply to its command. @throws {ReplyError} */
+  publish(channel: Uint8Array, payload: Uint8Array, isSharded: boolean): number;
+}
+
 /** The inputs of a step, apart from the arguments of its commands. */
 export interface StepSetting {
   /** The keys that the step may use, with their values. Null: the key does not exist. */
-  readonly keys: readonly (readonly [name: Uint8Array, value: FoundValue | null])[];
+  readonly keys: readonly (readonly [name: Uint8Array, value: FoundValue | null, database?: number])[];
+  /** The database of each command. Absent if the step knows only one database, and not its number. */
+  readonly databases?: readonly number[] | undefined;
+  readonly guard?: StepGuard | undefined;
   /** The cluster's time, in milliseconds since the Unix epoch; null if it is unknown. */
   readonly nowMs: number | null;
   /** The seed for the random choices of commands such as SPOP, from 0 to 2^32 - 1. */
@@ -73,26 +91,54 @@ export interface StepSetting {
 }
 
 export class KeySpace implements WorkMeter {
-  readonly #keys: readonly KeyState[];
-  #byName: ReadonlyMap<string, KeyState> | undefined;
+  /**
+   * The keys of the setting, followed by those that a guarded step has used without having their values. These count as
+   * absent, so that one run finds many of them. The results of such a run are useless.
+   */
+  readonly keys: KeyState[];
+  /** The database of the running command. */
+  database = 0;
+  /** The position of the running command in its step. */
+  position = 0;
+  /** In a guarded step, the names of the keys that the running command may write. */
+  targets: ReadonlySet<string> | null = null;
+  #byName: Map<string, KeyState> | undefined;
+  /** The keys that the running command has used. */
+  readonly #used: KeyState[] = [];
   #work: number;
   #draws = 0;
 
   constructor(readonly setting: StepSetting) {
     this.#work = LIMITS.stepWork - (setting.maxWork ?? LIMITS.stepWork);
-    this.#keys = setting.keys.map(([name, value]) => new KeyState(this, name, value));
+    this.keys = setting.keys.map(([name, value, database = 0]) => new KeyState(this, name, value, database));
   }
 
-  /** @throws {StepAborted} if the step may not use this key */
-  key(name: Uint8Array): KeyState {
-    const [first] = this.#keys;
-    if (first !== undefined && equalBytes(first.name, name)) return first;
-    this.spend(16 + name.length + (this.#byName === undefined ? 100 * this.#keys.length : 0));
-    this.#byName ??= new Map(this.#keys.map((key) => [decodeLatin1(key.name), key]));
-    const key = this.#byName.get(decodeLatin1(name));
-    if (key !== undefined) return key;
-    const message = "a script may use only one key, which must be passed in KEYS; nothing was changed";
-    throw new StepAborted("bad-request", message);
+  /**
+   * Returns a key of the command's database, or of the given one.
+   *
+   * @throws {StepAborted} if the step may not use this key
+   */
+  key(name: Uint8Array, database?: number): KeyState {
+    if (database !== undefined && this.setting.databases === undefined) throw needsTransaction();
+    const key = this.#find(name, database ?? this.database);
+    key.isTarget ||= this.targets?.has(decodeLatin1(name)) ?? false;
+    this.#used.push(key);
+    return key;
+  }
+
+  #find(name: Uint8Array, database: number): KeyState {
+    const [first] = this.keys;
+    if (first?.database === database && equalBytes(first.name, name)) return first;
+    this.spend(16 + name.length + (this.#byName === undefined ? 100 * this.keys.length : 0));
+    this.#byName ??= new Map(this.keys.map((key) => [idOf(key.name, key.database), key]));
+    return this.#byName.getOrInsertComputed(idOf(name, database), () => this.#addMissing(name, database));
+  }
+
+  #addMissing(name: Uint8Array, database: number): KeyState {
+    if (this.setting.guard === undefined) throw needsTransaction();
+    const key = new KeyState(this, name.slice(), null, database);
+    if (this.keys.push(key) <= LIMITS.transactionKeys) return key;
+    throw new StepAborted("too-large", TOO_MANY_KEYS);
   }
 
   /**
@@ -130,10 +176,22 @@ export class KeySpace implements WorkMeter {
     throw new StepAborted("too-much-work", message);
   }
 
-  /** Finalizes all keys after a command. @throws {StepAborted} if a collection has become too large */
+  /** Finalizes the keys that a command has used. @throws {StepAborted} if a collection has become too large */
   settle(): void {
-    for (const key of this.#keys) key.settle();
+    for (let key; (key = this.#used.pop()) !== undefined;) key.settle();
   }
+}
+
+export const TOO_MANY_KEYS =
+  `several keys can be changed at once only up to a limit of ${LIMITS.transactionKeys}; nothing was changed`;
+
+export function needsTransaction(): StepAborted {
+  return new StepAborted("bad-request", NEEDS_TRANSACTION);
+}
+
+/** Names a key together with its database, for use in a map. */
+export function idOf(name: Uint8Array, database: number): string {
+  return `${database} ${decodeLatin1(name)}`;
 }
 
 const DRAW_BYTES = new Uint8Array(8);
@@ -147,13 +205,20 @@ export class KeyState {
   isChanged = false;
   /** Whether a command such as SET or DEL has replaced the whole key, including any siblings from non-atomic writes. */
   isOverwritten = false;
+  /** In a guarded step: whether a command could have written the key, even if it has found nothing to do. */
+  isTarget = false;
   /** The key's encoded value. Its bytes are out of date while the decoded collection, `#opened`, has changes. */
   #held: FoundValue | null;
   #opened: CollectionOf<CollectionType> | null = null;
   /** The backing buffer of a string that is modified in place. It holds the string, followed by zeros. */
   #buffer: Uint8Array | null = null;
 
-  constructor(readonly space: KeySpace, readonly name: Uint8Array, held: FoundValue | null) {
+  constructor(
+    readonly space: KeySpace,
+    readonly name: Uint8Array,
+    held: FoundValue | null,
+    readonly database: number,
+  ) {
     this.#held = held;
   }
 

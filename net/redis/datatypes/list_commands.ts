@@ -148,7 +148,7 @@ export const LIST_COMMANDS: DataCommands = {
   lpop: popping("lpop", "Removes elements from the head, and returns them.", true),
   rpop: popping("rpop", "Removes elements from the tail, and returns them.", false),
   lmpop: poppingFirstKey(
-    "Like LPOP or RPOP. It takes only one key.",
+    "Like LPOP or RPOP, from the first list that exists.",
     "list",
     ["left", "right"],
     pop,
@@ -181,7 +181,7 @@ export const LIST_COMMANDS: DataCommands = {
   lpos: reads(-3, "Returns the indexes of an element. Options: RANK, COUNT, MAXLEN.", position),
   lmove: moving(
     5,
-    "Moves an element within one list. It is refused for two lists.",
+    "Moves an element to another list, or within one.",
     (words) => words.map(parseIsLeft),
   ),
   rpoplpush: moving(3, "Like LMOVE with RIGHT LEFT.", () => [false, true]),

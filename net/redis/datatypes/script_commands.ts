@@ -19,10 +19,10 @@ function evaluating(summary: string, isReadOnly: boolean): DataCommand {
       isReadOnly,
     }, space);
   };
-  return { arity: -3, keyCountAt: 2, isWrite: !isReadOnly, mayDelete: true, summary, run };
+  return { arity: -3, keyCountAt: 2, isWrite: !isReadOnly, isScript: true, mayDelete: true, summary, run };
 }
 
 export const SCRIPT_COMMANDS: DataCommands = {
-  eval: evaluating("Runs a Lua script on one key, as one atomic step.", false),
+  eval: evaluating("Runs a Lua script atomically.", false),
   eval_ro: evaluating("Like EVAL, for a script that only reads.", true),
 };

@@ -60,7 +60,7 @@ function storing(name: string, operation: SetOperation): DataCommand {
     return members.length;
   };
   const summary = `Like ${name}, but writes the result to the first key. Returns its size.`;
-  return { arity: -3, keys: ALL_KEYS, isWrite: true, isStore: true, summary, run };
+  return { arity: -3, keys: ALL_KEYS, isWrite: true, destination: 0, summary, run };
 }
 
 /** Reads the option LIMIT of SINTERCARD and ZINTERCARD. Infinity is no limit. */
@@ -105,7 +105,7 @@ function move(space: KeySpace, [source, destination, member]: Arguments): RedisR
   from.delete(member!);
   to.add(member!);
   // Write the destination even if it already had the member. Otherwise two opposite moves could both remove the member
-  // from their sources, and lose it (`net/redis/keys/several_keys.ts`).
+  // from their sources, and lose it (`net/redis/keys/key_by_key.ts`).
   space.key(destination!).isChanged = true;
   return 1;
 }
@@ -136,7 +136,7 @@ export const SET_COMMANDS: DataCommands = {
     arity: 4,
     keys: TWO_KEYS,
     isWrite: true,
-    summary: "Moves a member to another set. If it fails, both sets may have the member, but never neither.",
+    summary: "Moves a member to another set.",
     run: move,
   },
   sinter: combining("Returns the members that all sets have.", intersection),

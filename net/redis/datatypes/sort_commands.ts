@@ -78,7 +78,7 @@ export const SORT_COMMANDS: DataCommands = {
     findDestination: (words) =>
       optionsOf(words.slice(2)).toArray().findLast(([name]) => name === "store")?.[1][0],
     isWrite: true,
-    isStore: true,
+    destination: 0,
     summary: "Sorts a list or a set. Options: ALPHA, DESC, LIMIT, STORE, and BY and GET without `*`.",
     run: (space, words) => sort(space, words, true),
   },

@@ -200,7 +200,7 @@ export const SORTED_SET_COMMANDS: DataCommands = {
     arity: -5,
     keys: TWO_KEYS,
     isWrite: true,
-    isStore: true,
+    destination: 0,
     summary: "Like ZRANGE, but writes the result to the first key. Returns its size.",
     run: storeRange,
   },
@@ -212,7 +212,7 @@ export const SORTED_SET_COMMANDS: DataCommands = {
   zpopmin: popping("Removes the members with the lowest scores, and returns them.", true),
   zpopmax: popping("Removes the members with the highest scores, and returns them.", false),
   zmpop: poppingFirstKey(
-    "Like ZPOPMIN or ZPOPMAX. It takes only one key.",
+    "Like ZPOPMIN or ZPOPMAX, from the first set that exists.",
     "zset",
     ["min", "max"],
     (key, isLowest, count) => pop(key, isLowest, count).map(asPair),

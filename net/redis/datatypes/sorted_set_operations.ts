@@ -111,7 +111,7 @@ function combining(operation: Operation, summary: string): DataCommands {
     keys: KEY,
     keyCountAt: 2,
     isWrite: true,
-    isStore: true,
+    destination: 0,
     summary: `Like ${name.toUpperCase()}, but writes the result to the first key. Returns its size.`,
     run: (space, [to, ...words]) => storeMembers(space.key(to!), compute(space, words, true)[0]),
   };

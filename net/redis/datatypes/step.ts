@@ -10,25 +10,26 @@
  * The idea: store the collection as one value, as Aerospike stores a record and DynamoDB an item. Each command is then
  * a function of that value. A step is one command, or all commands of a `MULTI` or a script. A step that may write runs
  * at the key's leader, as one atomic change (`actors/dynamo/atomic/leader.ts`). A step that only reads runs at the
- * Redis port, on the result of a linearizable read. Both use the same functions, and those functions know nothing about
- * replicas.
+ * Redis port, on the result of a linearizable read, and so does one that needs several keys at once, within a
+ * transaction (`../keys/atomic_run.ts`). All use the same functions, and those functions know nothing about replicas.
  *
  * The price: a write stores the whole value, so a collection has at most 8 MiB. And a node serves nobody else during a
  * step. So the work of its commands, scripts and replies is charged to one meter, the `KeySpace`, which aborts the step
  * at `LIMITS.stepWork`. `tests/budgets/counted_work_test.ts` detects commands that fail to charge their work.
  */
 
+import { decodeLatin1 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Arguments, word, wrongArity } from "./arguments.ts";
 import { BIT_COMMANDS } from "./bit_commands.ts";
-import { type DataCommand, type DataCommands, fitsArity } from "./command.ts";
+import { type DataCommand, type DataCommands, fitsArity, keysOf, roleOf } from "./command.ts";
 import type { WorkMeter } from "../../../storage/collections/entries.ts";
 import { EXPIRY_COMMANDS } from "./expiry_commands.ts";
 import { GENERIC_COMMANDS } from "./generic_commands.ts";
 import { GEO_COMMANDS } from "./geo_commands.ts";
 import { HASH_COMMANDS } from "./hash_commands.ts";
 import { HYPERLOGLOG_COMMANDS } from "./hyperloglog.ts";
-import { type KeySpace, StepAborted } from "./key_space.ts";
+import { type KeySpace, StepAborted, type StepGuard } from "./key_space.ts";
 import { LIST_COMMANDS } from "./list_commands.ts";
 import { type Double, type RedisReply, ReplyError, ReplyWriter } from "./reply.ts";
 import { SCRIPT_COMMANDS } from "./script_commands.ts";
@@ -82,6 +83,7 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
   space.spend(words.reduce((units, { length }) => units + ARGUMENT_UNITS + length / 32, COMMAND_UNITS));
   let reply: RedisReply;
   try {
+    if (space.setting.guard !== undefined) guardKeys(space, space.setting.guard, command, words);
     reply = command.run(space, words.slice(1));
   } catch (error) {
     if (!(error instanceof ReplyError)) throw error;
@@ -89,6 +91,17 @@ export function runCommand(space: KeySpace, words: Arguments): RedisReply {
   }
   space.settle();
   return reply;
+}
+
+/** Checks a command's keys, and notes which it may write. A script's keys are checked when it uses them. */
+function guardKeys(space: KeySpace, guard: StepGuard, command: DataCommand, words: Arguments): void {
+  const targets = new Set<string>();
+  for (const [index, name] of command.isScript ? [] : keysOf(command, words).entries()) {
+    const role = roleOf(command, index);
+    guard.checkKey(name, role);
+    if (role === "write") targets.add(decodeLatin1(name));
+  }
+  space.targets = targets;
 }
 
 /**
@@ -103,6 +116,8 @@ export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 
   const workAtStart = space.workLeft;
   const ends: number[] = [];
   for (const words of calls) {
+    space.position = ends.length;
+    space.database = space.setting.databases?.[ends.length] ?? 0;
     // Encode each reply immediately, because the next command may modify the bytes that the reply refers to.
     writer.write(runCommand(space, words));
     ends.push(writer.length);

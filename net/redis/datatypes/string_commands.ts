@@ -198,7 +198,7 @@ export const STRING_COMMANDS: DataCommands = {
   mget: {
     arity: -2,
     keys: ALL_KEYS,
-    summary: "Returns the values of several keys. It is several GETs, not a snapshot.",
+    summary: "Returns the values of several keys.",
     run: (space, names) =>
       names.map((name) => space.key(name)).map((key) => key.type === "string" ? key.string() : null),
   },
@@ -213,10 +213,10 @@ export const STRING_COMMANDS: DataCommands = {
   psetex: settingWithTime("psetex", "px", "Sets a value that expires after some milliseconds."),
   mset: settingAll(
     "mset",
-    "Sets several keys. It is several SETs: some may succeed although others fail.",
+    "Sets several keys.",
     false,
   ),
-  msetnx: settingAll("msetnx", "Like SETNX. It is refused for more than one key.", true),
+  msetnx: settingAll("msetnx", "Like MSET, if none of the keys exists.", true),
   setnx: writes(3, "Sets a key if it does not exist.", (key, [value]) => {
     if (key.exists) return 0;
     key.overwrite({ value: value! });

@@ -1,17 +1,20 @@
 /**
- * The rule for bulk loads, which is the only exception to the order of pipelines and long transactions.
+ * The rule for bulk loads, which is the only exception to the order of a connection's commands.
  *
- * Each write waits for a sync and for messages between nodes, so thousands of writes in strict order take longer than
- * the default timeout of most clients. The client would then send them all again, and every INCR would count twice. But
- * the commands of such a load rarely depend on each other's order. So in a run of commands of one name, all but the
- * last {@link ORDERED_TAIL} may overlap. The last ones stay in order, because they may mark the load as complete, as in
+ * A transaction keeps many commands in order, but writes each key twice. The largest loads would then outlast the
+ * default timeout of most clients, which would send them all again, and every INCR would count twice. But the commands
+ * of such a load rarely depend on each other's order. So in a run of commands of one name, all may overlap except the
+ * last ones, which fill one transaction. Those stay in order, because they may mark the load as complete, as in
  * `SET ready 1`.
  */
 
-/** The number of commands at the end of a run that never overlap. A run of up to this length keeps its order. */
-export const ORDERED_TAIL = 32;
+import { LIMITS } from "../../../storage/util/limits.ts";
+import { MAX_KEYS } from "../client/gather.ts";
 
-/** Whether a command may overlap with the earlier commands of its run, if `followingCount` commands come after it. */
-export function isBulk(followingCount: number): boolean {
-  return followingCount >= ORDERED_TAIL;
+/**
+ * Whether a command may overlap with the earlier commands of its run, if `followingCount` commands come after it.
+ * Without transactions, the last commands run one at a time, so they must be fewer.
+ */
+export function isBulk(followingCount: number, hasTransactions: boolean): boolean {
+  return followingCount >= (hasTransactions ? LIMITS.transactionKeys : MAX_KEYS);
 }

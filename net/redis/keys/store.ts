@@ -1,42 +1,30 @@
 /**
- * How commands read and write keys. Each access to a key is one linearizable read, or one atomic change;
- * reads of several keys are not a snapshot. Every write goes through the key's leader, even a plain SET, so
- * that one node orders them all.
+ * How commands read and write keys: by a linearizable read, an atomic change or a transaction. Every write goes through
+ * the key's leader, even a plain SET, so that one node orders them all.
  */
 
-import { encodeCalls } from "../../../actors/calls/executor.ts";
-import { decodeLatin1, equalBytes } from "../../../storage/util/bytes.ts";
-import type { AtomicChange } from "../../../actors/dynamo/atomic/change.ts";
-import type { Failure } from "../../../actors/dynamo/quorum/failure.ts";
-import type { Arguments } from "../datatypes/arguments.ts";
-import { Entries } from "../../../storage/collections/entries.ts";
-import {
-  conflictError,
-  type FoundValue,
-  KeySpace,
-  StepAborted,
-  type StepSetting,
-} from "../datatypes/key_space.ts";
-import { expiryOf, type KeyValue } from "../../../actors/dynamo/object/key_value.ts";
-import { findDataCommand, runStep } from "../datatypes/step.ts";
-import type { Kv } from "../../../actors/kv/kv.ts";
-import type { KvChange, KvClient, KvOutcome } from "../../../actors/kv/kv_request.ts";
 import type { User } from "../../../actors/admin_rules/users.ts";
-import { commandNames } from "../../../actors/kv/slow_log.ts";
-import { runScript } from "../lua/engine.ts";
-import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
-import { LIMITS } from "../../../storage/util/limits.ts";
-import { gather, replyBytesOf } from "../client/gather.ts";
+import { encodeCalls } from "../../../actors/calls/executor.ts";
+import { memoryFailure, MIN_READ_BYTES } from "../../../actors/calls/large_calls.ts";
+import type { AtomicChange, WatchedVersion } from "../../../actors/dynamo/atomic/change_layout.ts";
 import { type Shown, winningValue } from "../../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../../actors/dynamo/object/stored_key.ts";
-import { bulk, EncodedReply, ReplyError } from "../datatypes/reply.ts";
-import type { RedisCommand } from "../client/resp_command.ts";
-import type { CommandClient } from "../client/command_client.ts";
-import { asLongWork, clientNumberOf, inSlice } from "../client/scheduling.ts";
-import { SHORT_STEP_WORK } from "../../../actors/runtime/long_work.ts";
-import { memoryFailure, MIN_READ_BYTES } from "../../../actors/calls/large_calls.ts";
+import type { Failure } from "../../../actors/dynamo/quorum/failure.ts";
+import type { TransactionSuccess } from "../../../actors/dynamo/transaction/transaction.ts";
+import type { Kv } from "../../../actors/kv/kv.ts";
+import type { KvChange, KvClient, KvOutcome, KvTransaction } from "../../../actors/kv/kv_request.ts";
+import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
 import type { MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
-import type { WatchedVersion } from "../client/watched_key.ts";
+import { Entries } from "../../../storage/collections/entries.ts";
+import { equalBytes } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { CommandClient } from "../client/command_client.ts";
+import type { RedisCommand } from "../client/resp_command.ts";
+import { clientNumberOf } from "../client/scheduling.ts";
+import type { Arguments } from "../datatypes/arguments.ts";
+import { type FoundValue, NEEDS_TRANSACTION, type StepSetting } from "../datatypes/key_space.ts";
+import { findDataCommand } from "../datatypes/step.ts";
+import { bulk, EncodedReply, ReplyError } from "../datatypes/reply.ts";
 
 /** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
 const CODES: Partial<Record<Failure["code"], string>> = {
@@ -93,35 +81,17 @@ export function unwrap<T extends { readonly ok: true }>(outcome: T | Failure): T
   throw new RequestFailed(outcome);
 }
 
-/** Removes duplicate keys, preserving their order. */
-export function distinct(keys: Arguments): Arguments {
-  return keys.length < 2 ? keys : [...new Map(keys.map((key) => [decodeLatin1(key), key])).values()];
-}
-
-/** Keys with their values. Null: the key does not exist. */
-export type FoundKeys = StepSetting["keys"];
-
-function foundIn(shown: Shown): FoundValue | null {
+export function foundIn(shown: Shown): FoundValue | null {
   const winner = winningValue(shown);
   return winner !== null && shown.values.length > 1 ? { ...winner, hasConflict: true } : winner;
 }
 
-/** Reads each key on its own. @throws {ReplyError} if the values are too large together */
-export async function readAll(
-  client: CommandClient,
-  keys: Arguments,
-  calls?: readonly Arguments[],
-): Promise<FoundKeys> {
-  if (keys.length === 1) return [[keys[0]!, await readAs(client, keys[0]!, (found) => found, calls)]];
-  let sizeBytes = 0;
-  return await gather(keys, async (key) => {
-    const found = await readAs(client, key, (found) => found, calls);
-    sizeBytes += key.length + (found?.value.length ?? 0);
-    if (sizeBytes <= LIMITS.stepBytes) return [key, found] as const;
-    throw new ReplyError(
-      `ERR the keys have more than ${LIMITS.stepBytes} bytes together; use fewer keys at once`,
-    );
-  });
+/** Like {@link foundIn}, for a read that counts as a hit or a miss in INFO. */
+export function countRead({ server }: CommandClient, shown: Shown): FoundValue | null {
+  const found = foundIn(shown);
+  if (found === null) server.misses++;
+  else server.hits++;
+  return found;
 }
 
 /**
@@ -142,59 +112,41 @@ export function readUnsealed(
   }).then(unwrap);
 }
 
-/**
- * Reads a key and its version, for the `watched` option of a later {@link change}. If the caller keeps the value, it
- * passes the reservation `hold`, to which the value's memory is charged.
- */
+/** Reads the version of a key, for WATCH. */
 export async function watch(
   client: CommandClient,
   key: Uint8Array,
-  database = client.database,
-  hold?: MemoryReservation,
-) {
-  const outcome = await readUnsealed(client.server.kv, client.user, storedKeyOf(key, database), client, hold);
-  const found = foundIn(outcome);
-  const watched: WatchedVersion = { context: outcome.context.slice(), exists: found !== null };
-  return { found, watched };
+  database: number,
+): Promise<WatchedVersion> {
+  const outcome = await readUnsealed(client.server.kv, client.user, storedKeyOf(key, database), client);
+  return { context: outcome.context.slice(), exists: foundIn(outcome) !== null };
 }
 
 /**
  * Reads a key and transforms its value with `shown`, which gets null if the key does not exist. The value's memory is
- * charged to the command until it ends, unless `keepsValue` is false. `calls` label the read in traces.
+ * charged to the command until it ends. `calls` label the read in traces.
  */
 export function readAs<T>(
   client: CommandClient,
   key: Uint8Array,
   shown: (found: FoundValue | null) => T,
   calls?: readonly Arguments[],
-  keepsValue = true,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     client.refuseIfStale();
-    const { onRead } = client;
     const request = { kind: "linearizable-get", key: storedKeyOf(key, client.database) } as const;
     client.server.kv.submit(client.user, request, {
       from: client,
       calls,
-      contextFor: onRead === null ? "nobody" : "port",
-      memory: keepsValue ? () => client.reservationOf(key) : undefined,
+      contextFor: "nobody",
+      memory: () => client.reservationOf(key),
       answer(outcome) {
-        if (!outcome.ok) return reject(new RequestFailed(outcome));
-        onRead?.(key, outcome.context.slice());
-        const found = foundIn(outcome);
-        if (found === null) client.server.misses++;
-        else client.server.hits++;
-        resolve(shown(found));
+        if (outcome.ok) resolve(shown(countRead(client, outcome)));
+        else reject(new RequestFailed(outcome));
       },
     });
   });
 }
-
-/**
- * The overhead that each additional input key adds to the size of an atomic step, besides its name and value. It also
- * bounds the number of such keys.
- */
-const INPUT_OVERHEAD_BYTES = 512;
 
 const DEL = bulk("del");
 const ONE = bulk(":1\r\n");
@@ -210,41 +162,12 @@ export async function remove(
   key: Uint8Array,
   database = client.database,
 ): Promise<boolean> {
-  return isOne((await change(client, key, [[DEL, key]], { database })).replies![0]!);
+  return isOne((await change(client, key, [[DEL, key]], { database }))![0]!);
 }
 
-/**
- * Makes sure that earlier in-doubt writes to a key can no longer take effect. A write command calls this when it has
- * found nothing to do. One of those writes may be applied at this very moment, so the read-only command `check`
- * examines the key again. Returns whether the reply to `check` is 1.
- */
-export async function settle(
-  client: CommandClient,
-  key: Uint8Array,
-  database = client.database,
-  check: Arguments = [bulk("exists"), key],
-): Promise<boolean> {
-  return isOne((await change(client, key, [check], { database, isWrite: true })).replies![0]!);
-}
-
-/**
- * Runs read-only commands on this node, on values that were already fetched. The replies take over the memory reserved
- * for those values. If the replies need more memory and none is free, they are discarded, and the commands run again
- * once memory is available.
- */
-export async function runHere(
-  client: CommandClient,
-  keys: FoundKeys,
-  calls: readonly Arguments[],
-  options: LocalStepOptions = {},
-  paidBytes = keys.reduce((sum, [, found]) => sum + (found?.value.length ?? 0), 0),
-): Promise<EncodedReply[]> {
-  const replies = await runOnce(client, keys, calls, options);
-  const sizeBytes = replyBytesOf(replies);
-  if (Math.max(sizeBytes, paidBytes) <= MIN_READ_BYTES) return replies;
-  const hold = client.reservationOf(keys[0]?.[0]);
-  if (hold.tryTake(Math.max(sizeBytes - paidBytes, -hold.sizeBytes))) return replies;
-  return takeMemory(hold, sizeBytes - paidBytes).then(() => runHere(client, keys, calls, options, sizeBytes));
+/** Makes sure that earlier in-doubt writes to a key can no longer take effect. */
+export async function settle(client: CommandClient, key: Uint8Array, database: number): Promise<void> {
+  await change(client, key, [[bulk("exists"), key]], { database, isWrite: true });
 }
 
 /** Waits until `sizeBytes` more memory is reserved for a command. @throws {RequestFailed} if that is refused */
@@ -253,61 +176,11 @@ export async function takeMemory(hold: MemoryReservation, sizeBytes: number): Pr
   if (grant !== "granted") throw new RequestFailed(memoryFailure(hold, grant));
 }
 
-async function runOnce(
-  client: CommandClient,
-  keys: FoundKeys,
-  calls: readonly Arguments[],
-  options: LocalStepOptions,
-): Promise<EncodedReply[]> {
-  const { shortStepWork = SHORT_STEP_WORK } = client.server.options;
-  try {
-    return await inSlice(client, () => runWithin(shortStepWork, client, keys, calls, options));
-  } catch (error) {
-    if (!(error instanceof RequestFailed) || error.failure.code !== "too-much-work") throw error;
-  }
-  return await asLongWork(client, () => {
-    client.refuseIfStale();
-    return runWithin(LIMITS.stepWork, client, keys, calls, options);
-  });
-}
-
-function runWithin(
-  maxWork: number,
-  client: CommandClient,
-  keys: FoundKeys,
-  calls: readonly Arguments[],
-  { mayEndEarly }: LocalStepOptions,
-): EncodedReply[] {
-  const { options, environment: { random } } = client.server;
-  // Allow write commands only if there are no keys: all they can do then is report invalid arguments.
-  const setting = {
-    keys,
-    maxWork,
-    nowMs: options.wallMs(),
-    seed: random.integer(2 ** 32),
-    mayWrite: keys.length === 0,
-    mayEndEarly,
-    runScript,
-  };
-  const step = () => runStep(new KeySpace(setting), calls, client.protocol);
-  const describe = () => ({ command: commandNames(calls), key: keys[0]?.[0], user: client.user?.name });
-  try {
-    return (options.metrics.slow?.timeStep(step, describe) ?? step()).map((bytes) => new EncodedReply(bytes));
-  } catch (error) {
-    if (!(error instanceof StepAborted)) throw error;
-    throw new RequestFailed({ ok: false, code: error.code, message: error.message, definite: true });
-  }
-}
-
-type LocalStepOptions = Pick<StepSetting, "mayEndEarly">;
-
-export interface StepOptions extends LocalStepOptions {
+export interface StepOptions extends Pick<StepSetting, "mayEndEarly"> {
   /** The key's database. Default: the database that the connection has selected. */
   readonly database?: number;
-  /** The other keys that the commands read. */
-  readonly inputs?: FoundKeys;
   /** The commands run only if the key has not changed since this read. */
-  readonly watched?: WatchedVersion;
+  readonly watched?: WatchedVersion | undefined;
   /** Whether the step counts as a write. Default: true if one of its commands may write. */
   readonly isWrite?: boolean;
   /** See `KvChange.onApplied`. Gets the number of commands that have run. */
@@ -315,8 +188,8 @@ export interface StepOptions extends LocalStepOptions {
 }
 
 /**
- * Runs commands on one key at its leader, as one atomic change (`actors/dynamo/atomic/change.ts`). `replies` is null if
- * the key has changed since `watched`.
+ * Runs commands on one key at its leader, as one atomic change (`actors/dynamo/atomic/change.ts`). Returns their
+ * replies; null if the key has changed since `watched`.
  *
  * @throws {RequestFailed}
  */
@@ -324,33 +197,17 @@ export function change(
   client: CommandClient,
   key: Uint8Array,
   calls: readonly Arguments[],
-  { inputs, watched, isWrite, mayEndEarly, onApplied, database = client.database }: StepOptions = {},
-): Promise<{ readonly isWritten: boolean; readonly replies: readonly EncodedReply[] | null }> {
-  const { user, protocol, server: { kv, environment: { random } } } = client;
+  { watched, isWrite, mayEndEarly, onApplied, database = client.database }: StepOptions = {},
+): Promise<readonly EncodedReply[] | null> {
+  const { user, server: { kv } } = client;
   return new Promise((resolve, reject) => {
-    // Check the size before encoding: many EVALSHAs may each expand to the same large script, making the encoding far
-    // larger than the request.
-    checkStepSize(calls.reduce((sum, words) => words.reduce((sum, { length }) => sum + length, sum), 0));
-    const encoded = encodeCalls(calls);
-    checkStepSize(encoded.length, inputs);
     const mayWrite = isWrite ?? calls.some((words) => findDataCommand(words)!.isWrite);
     const storedKey = storedKeyOf(key, database);
     client.refuseIfStale(mayWrite ? storedKey : undefined);
-    let step: AtomicChange = {
-      kind: "commands",
-      calls: encoded,
-      protocol,
-      seed: random.integer(2 ** 32),
-      mayWrite,
-      client: clientNumberOf(client),
-      maxAnswerBytes: client.account.hasRoom(kv.firstReadBytes) ? kv.firstReadBytes : MIN_READ_BYTES,
-    };
-    if (inputs) {
-      step = { ...step, inputs: inputs.map(([name, found]) => ({ name, held: found && asKeyValue(found) })) };
-    }
-    if (user) step = { ...step, user: user.name };
-    if (mayEndEarly) step = { ...step, mayEndEarly };
-    if (watched) step = { ...step, watched };
+    const step = encodeStep(client, calls, mayWrite, kv.firstReadBytes);
+    step.client = clientNumberOf(client);
+    if (mayEndEarly) step.mayEndEarly = true;
+    if (watched) step.watched = watched;
     const request: KvChange = {
       kind: "change",
       key: storedKey,
@@ -361,39 +218,101 @@ export function change(
       from: client,
       contextFor: "nobody",
       memory: () => client.reservationOf(key),
+      isRetried: isBeyondOneKey,
       answer(outcome) {
         if (outcome.ok ? outcome.isWritten : !outcome.definite) client.writes++;
-        if (!outcome.ok) return reject(new RequestFailed(outcome));
-        const { isWritten, answer } = outcome;
-        const replies = answer && Entries.decode(answer)!.slice().map((bytes) => new EncodedReply(bytes));
-        resolve({ isWritten, replies });
+        if (outcome.ok) resolve(outcome.answer && decodeReplies(outcome.answer));
+        else reject(new RequestFailed(outcome));
       },
     });
   });
+}
+
+/** Whether a step has had no effect, because its script needs more than its one key. */
+export function isBeyondOneKey({ message }: Failure): boolean {
+  return message.endsWith(NEEDS_TRANSACTION);
+}
+
+type EncodedStep = { -readonly [Field in keyof CommandsChange]: CommandsChange[Field] };
+type CommandsChange = AtomicChange & { kind: "commands" };
+
+/**
+ * Returns the atomic change that runs commands on one key.
+ *
+ * @param answerBytes how large the replies may be before they have to wait for memory
+ * @throws {RequestFailed} if the commands are too large
+ */
+export function encodeStep(
+  client: CommandClient,
+  calls: readonly Arguments[],
+  mayWrite: boolean,
+  answerBytes: number,
+): EncodedStep {
+  // Check the size before encoding: many EVALSHAs may each expand to the same large script, making the encoding far
+  // larger than the request.
+  checkStepSize(calls.reduce((sum, words) => words.reduce((sum, { length }) => sum + length, sum), 0));
+  const step: EncodedStep = {
+    kind: "commands",
+    calls: encodeCalls(calls),
+    protocol: client.protocol,
+    seed: client.server.environment.random.integer(2 ** 32),
+    mayWrite,
+    maxAnswerBytes: client.account.hasRoom(answerBytes) ? answerBytes : MIN_READ_BYTES,
+  };
+  checkStepSize(step.calls.length);
+  if (client.user) step.user = client.user.name;
+  return step;
+}
+
+export function decodeReplies(answer: Uint8Array): EncodedReply[] {
+  return Entries.decode(answer)!.slice().map((bytes) => new EncodedReply(bytes));
 }
 
 /**
  * Throws if an atomic step is too large for a message to another node. The check also applies when this node is the
  * leader, so that the client gets the same answer whichever node leads.
  */
-function checkStepSize(callsBytes: number, inputs: FoundKeys = []): void {
-  let sizeBytes = callsBytes;
-  for (const [name, found] of inputs) {
-    sizeBytes += name.length + (found?.value.length ?? 0) + INPUT_OVERHEAD_BYTES;
-  }
+function checkStepSize(sizeBytes: number): void {
   if (sizeBytes <= LIMITS.stepBytes) return;
   const sizes = `${sizeBytes} bytes, the limit is ${LIMITS.stepBytes}`;
   throw new RequestFailed(
-    definiteFailure(
-      "too-large",
-      `the commands and the other keys that they read total ${sizes}; nothing was changed`,
-    ),
+    definiteFailure("too-large", `the commands on one key have ${sizes}; nothing was changed`),
   );
 }
 
-/** Strips a read result down to its value, expiry and content type. @throws {ReplyError} on a conflict */
-function asKeyValue(found: FoundValue): KeyValue {
-  if (found.hasConflict) throw conflictError();
-  const { value, contentType } = found;
-  return { value, ...expiryOf(found), ...(contentType !== undefined && { contentType }) };
+/** @throws {RequestFailed} if a rolling upgrade holds transactions back, and is not about to end */
+export function requireTransactions({ server }: CommandClient): void {
+  const closed = server.options.transactionGate?.knock();
+  if (closed && !closed.isOpening) throw new RequestFailed(definiteFailure("upgrading", closed.message));
+}
+
+/**
+ * Runs a transaction (`actors/dynamo/transaction/transaction.ts`), and charges its outcome to `hold`. `calls` label it
+ * in traces.
+ *
+ * @throws {RequestFailed}
+ */
+export function transact(
+  client: CommandClient,
+  request: KvTransaction,
+  hold: MemoryReservation,
+  calls: readonly Arguments[],
+): Promise<TransactionSuccess> {
+  return new Promise((resolve, reject) => {
+    if (request.shortcut === undefined) requireTransactions(client);
+    for (const { key, changes } of request.parts) {
+      client.refuseIfStale(changes.length > 0 || request.compute ? key : undefined);
+    }
+    client.server.kv.submit(client.user, request, {
+      from: client,
+      calls,
+      contextFor: "port",
+      memory: () => hold,
+      isRetried: (failure) => request.shortcut !== undefined || isBeyondOneKey(failure),
+      answer(outcome) {
+        if (outcome.ok) resolve(outcome);
+        else reject(new RequestFailed(outcome));
+      },
+    });
+  });
 }

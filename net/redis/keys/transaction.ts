@@ -1,29 +1,29 @@
 /**
- * Collects the commands between MULTI and EXEC, and checks them. `transaction_execution.ts` runs them.
- *
- * All commands on the same key run as one atomic step (`transaction_plan.ts`), so a transaction on one key is atomic.
- * Most commands without keys, such as PUBLISH, run after the steps, and only if the steps have run.
- *
- * With several keys, other clients may see the state between two steps. So EXEC refuses such a transaction, unless it
- * is a batch (`batch.ts`) or `resp.splitTransactions` is set. If a step fails as a whole, no further step begins.
+ * Collects the commands between MULTI and EXEC, and runs those on keys as one atomic unit (`atomic_run.ts`). Most
+ * commands without keys, such as PUBLISH, run after that unit, and only if it has taken effect. `splitting.ts` has the
+ * exceptions.
  */
 
-import { type Arguments, word } from "../datatypes/arguments.ts";
-import { NULL_ARRAY, type RedisReply, ReplyError } from "../datatypes/reply.ts";
+import type { Publication } from "../../../actors/messages/redis_port_protocol.ts";
 import { decodeLatin1, equalBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
-import { isBatch, type KeyUse, keyUseOf } from "./batch.ts";
-import { SMALL_ARGUMENT_BYTES } from "../protocol/command_reader.ts";
-import { checkCall } from "./data_commands.ts";
-import { MAX_KEYS } from "../client/gather.ts";
-import { hashTagOf } from "../../../actors/dynamo/ring/slots.ts";
 import type { ControlClient } from "../client/control_client.ts";
-import { settle } from "./store.ts";
-import { Execution } from "./transaction_execution.ts";
-import { type PlanPart, planTransaction } from "./transaction_plan.ts";
+import { MAX_KEYS, replyBytesOf } from "../client/gather.ts";
+import { publishCommitted } from "../client/publishing.ts";
 import type { CommandCall } from "../client/resp_command.ts";
-import type { WatchedKey } from "../client/watched_key.ts";
+import { forEachInSlices } from "../client/scheduling.ts";
+import type { Watch } from "../client/watched_key.ts";
+import { type Arguments, word } from "../datatypes/arguments.ts";
+import { NULL_ARRAY, type RedisReply, ReplyError } from "../datatypes/reply.ts";
+import { SMALL_ARGUMENT_BYTES } from "../protocol/command_reader.ts";
+import { withoutRetry } from "../protocol/retry_errors.ts";
+import { runAtomically } from "./atomic_run.ts";
+import { checkKeys, type NamedKey, stepKeyOf } from "./plan.ts";
+import { type QueuedCommand, resolveCommands, runSingly } from "./queued_commands.ts";
+import { SplitTransaction } from "./split_transaction.ts";
+import { isUnfitForTransaction, KeyUses } from "./splitting.ts";
+import { RequestFailed, settle, takeMemory } from "./store.ts";
 
 /**
  * How long a WATCH on a nonexistent key stays valid. After this time, EXEC answers as if the key had changed. If the
@@ -35,24 +35,16 @@ export const ABSENT_WATCH_MS = LIMITS.deadlineMs;
 /** The maximum number of command names in the label that identifies a transaction in the metrics. */
 const MAX_NAMES = 6;
 
-const SAME_TAG =
-  "ERR a transaction that writes several keys of one {tag} is not supported: transactions are atomic for only one " +
-  "key. If you only need the writes in order, use a pipeline without MULTI (in redis-py: transaction=False)";
-
-/** This is the reply to EXEC, because some clients do not show the error of a command that was queued. */
-const NOT_A_BATCH =
-  "EXECABORT Transaction discarded because it uses several keys, and transactions are atomic for only one key. " +
-  "If you do not need atomicity, use a pipeline without MULTI (in redis-py: transaction=False), or set " +
-  "resp.splitTransactions on every node to run such transactions key by key";
+const DISCARDED = "EXECABORT Transaction discarded because";
+const WITHOUT_MULTI =
+  "If you do not need atomicity, use a pipeline without MULTI (in redis-py: transaction=False)";
 
 export class Transaction {
   readonly #client: ControlClient;
-  readonly #watched: WatchedKey | null;
+  readonly #watched: Watch | null;
   readonly #calls: CommandCall[] = [];
   readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
-  /** Maps each hash tag to the one key with that tag that the transaction writes. */
-  readonly #written = new Map<string, Uint8Array>();
-  readonly #keyUses = new Set<KeyUse>();
+  readonly #uses = new KeyUses();
   /** The size of the queued commands. */
   sizeBytes = 0;
   wordCount = 0;
@@ -106,13 +98,7 @@ export class Transaction {
         const name = word(call.words[0]).toUpperCase();
         throw new ReplyError(`ERR ${name} is not supported inside MULTI: ${call.command.notInTransaction}`);
       }
-      // Refuse writes to several keys with the same hash tag. Applications use a common tag so that Redis Cluster
-      // isolates the transaction, and denamo cannot provide that isolation across keys.
-      for (const key of checkCall(this.#client, call.command, call.words)) {
-        const tag = decodeLatin1(hashTagOf(key));
-        if (!equalBytes(this.#written.get(tag) ?? key, key)) throw new ReplyError(SAME_TAG);
-        if (!this.isBroken) this.#written.set(tag, key);
-      }
+      checkKeys(this.#client, call);
     } catch (error) {
       if (!(error instanceof ReplyError)) throw error;
       this.isBroken = true;
@@ -122,8 +108,7 @@ export class Transaction {
     this.sizeBytes += sizeBytes;
     this.wordCount += call.words.length;
     this.#calls.push(call);
-    const use = keyUseOf(call);
-    if (use !== null) this.#keyUses.add(use);
+    this.#uses.add(call);
     return "QUEUED";
   }
 
@@ -134,59 +119,103 @@ export class Transaction {
   keys(): readonly Uint8Array[] | null {
     if (this.#calls.some(({ command, keys }) => keys.length === 0 || command.runsAlone)) return null;
     const keys = new Map<string, Uint8Array>();
+    for (const { key } of this.#watched?.keys.values().take(MAX_KEYS) ?? []) keys.set(decodeLatin1(key), key);
     for (const key of this.#calls.values().flatMap(({ keys }) => keys)) {
       keys.set(decodeLatin1(key), key);
-      if (keys.size === MAX_KEYS) break; // this many keys already fill the pipeline
+      if (keys.size >= MAX_KEYS) break; // this many keys already fill the pipeline
     }
-    if (this.#watched !== null) keys.set(decodeLatin1(this.#watched.key), this.#watched.key);
     return [...keys.values()];
   }
 
   /** Runs the transaction once earlier commands on its keys have completed, and returns the reply to EXEC. */
   execute(): Promise<RedisReply> {
-    if (this.isBroken) throw new ReplyError("EXECABORT Transaction discarded because of previous errors.");
+    if (this.isBroken) throw new ReplyError(`${DISCARDED} of previous errors.`);
     return Promise.resolve(this.#client.runner.inKeyOrder(this.keys() ?? [], () => this.#run()));
   }
 
   async #run(): Promise<RedisReply> {
-    const [client, calls, watched] = [this.#client, this.#calls, this.#watched];
-    const parts = await planTransaction(client, calls);
-    if (watched === null) {
-      if (usesSeveralKeys(parts)) this.#checkSeveralKeys();
-      return await new Execution(client, parts).run();
+    const [client, uses] = [this.#client, this.#uses];
+    if (this.#watched?.hasFailed) throw new ReplyError(`${DISCARDED} WATCH has failed`);
+    const isSplitAsked = client.server.options.splitsTransactions === true && !uses.sharesTag;
+    const maySplit = this.#watched === null && (isSplitAsked || uses.needsNoIsolation);
+    if (uses.usesAllKeys && !maySplit) {
+      throw new ReplyError(
+        `${DISCARDED} a command in it uses all keys and cannot be isolated. ${WITHOUT_MULTI}`,
+      );
     }
-    const abort = (reason: string) => new ReplyError(`EXECABORT Transaction discarded because ${reason}`);
-    if (watched.refusal !== null) throw abort(watched.refusal);
-    const { key, database } = watched;
-    const [step = { key, database, fragments: [] }, ...others] = parts[0]!.rounds.flat();
-    if (parts.length > 1 || others.length > 0 || step.database !== database || !equalBytes(step.key, key)) {
-      throw abort("after WATCH, its commands may use only the watched key");
-    }
-    const { version, atMs } = watched.seen!;
-    if (!version.exists && client.server.environment.clock.now() - atMs > ABSENT_WATCH_MS) {
-      if (calls.some(({ command, keys }) => command.isWrite && keys.length > 0)) {
-        await settle(client, key, database);
+    const commands = await resolveCommands(client, this.#calls);
+    const hasOneKey = usesOneKey(commands);
+    try {
+      const isSplit = uses.usesAllKeys || (maySplit && isSplitAsked && !hasOneKey);
+      if (!isSplit) return await this.#runAtomically(commands);
+    } catch (error) {
+      if (!isUnfitForTransaction(error)) throw error;
+      // A script without keys needs a transaction only because it might use some.
+      const isWaiting = error.failure.code === "upgrading";
+      if (hasOneKey && !(isWaiting && this.#watched === null)) throw error;
+      if (!maySplit && !hasOneKey) {
+        throw new ReplyError(`${DISCARDED} ${error.failure.message}. ${WITHOUT_MULTI}`);
       }
-      return NULL_ARRAY;
     }
-    return await new Execution(client, [{ calls, rounds: [[step]] }], version).run();
+    client.server.options.metrics.incompatibilities.add("not-isolated", namesOf(this.#calls));
+    return await new SplitTransaction(client, commands).run();
   }
 
-  /** Counts a transaction over several keys for `status`. @throws {ReplyError} if it may not run without isolation */
-  #checkSeveralKeys(): void {
-    const { metrics: { incompatibilities }, splitsTransactions } = this.#client.server.options;
-    const names = namesOf(this.#calls);
-    if (!splitsTransactions && !isBatch(this.#keyUses)) {
-      incompatibilities.add("several-keys", `MULTI ${names}`);
-      throw new ReplyError(NOT_A_BATCH);
+  /** @throws {RequestFailed} only if the commands on keys have failed */
+  async #runAtomically(commands: readonly QueuedCommand[]): Promise<RedisReply> {
+    const client = this.#client;
+    const watched = await this.#findWatched();
+    if (watched === null) return NULL_ARRAY;
+    const onKeys = commands.filter(({ data }) => data !== null);
+    const messages = new Map<QueuedCommand, readonly Publication[]>();
+    const replies = await runAtomically(client, onKeys.map(({ data }) => data!), {
+      watched,
+      onMessages: (position, own) => messages.set(onKeys[position]!, own),
+    });
+    if (replies === null) return NULL_ARRAY;
+    onKeys.forEach((command, at) => command.reply = replies[at]!);
+    await forEachInSlices(client, commands, (command) => {
+      if (messages.has(command)) return publishCommitted(client, messages.get(command)!);
+      return command.reply === undefined ? this.#runAfterCommit(command) : undefined;
+    });
+    return commands.map(({ reply }) => withoutRetry(reply!));
+  }
+
+  async #runAfterCommit(command: QueuedCommand): Promise<void> {
+    try {
+      const reply = await runSingly(this.#client, command.call);
+      await takeMemory(this.#client.reservationOf(), replyBytesOf(reply));
+      command.reply = reply;
+    } catch (error) {
+      if (!(error instanceof RequestFailed)) throw error;
+      command.reply = error;
     }
-    incompatibilities.add("not-isolated", names);
+  }
+
+  /** Returns the watched keys with their versions; null if one has been absent for too long to tell if it changed. */
+  async #findWatched(): Promise<NamedKey[] | null> {
+    const client = this.#client;
+    const watched = [...this.#watched?.keys.values() ?? []];
+    const oldestMs = client.server.environment.clock.now() - ABSENT_WATCH_MS;
+    const outdated = watched.find(({ seen }) => !seen!.version.exists && seen!.atMs < oldestMs);
+    if (outdated === undefined) {
+      return watched.map(({ key, database, seen }) => ({ key, database, watched: seen!.version }));
+    }
+    if (this.#calls.some(({ command, keys }) => command.isWrite && keys.length > 0)) {
+      await settle(client, outdated.key, outdated.database);
+    }
+    return null;
   }
 }
 
-/** A plan has several parts if a command needs several keys at once, as RENAME and DBSIZE do. */
-function usesSeveralKeys(parts: readonly PlanPart[]): boolean {
-  return parts.length > 1 || parts[0]!.rounds.flat().length > 1;
+/** Whether the commands name at most one key, so that splitting them by key would change nothing. */
+function usesOneKey(commands: readonly QueuedCommand[]): boolean {
+  const named = commands.flatMap(({ data }) => data?.keys.length ? [data] : []);
+  const [first] = named;
+  return named.every((data) => {
+    const key = stepKeyOf(data);
+    return key !== null && data.database === first!.database && equalBytes(key, first!.keys[0]!);
+  });
 }
 
 /** Builds a transaction's label for the metrics from its first few distinct command names, sorted alphabetically. */

@@ -16,7 +16,7 @@ async function say(client: RedisClient, commands: string): Promise<Answer[]> {
   return (await client.pipeline(commands.split("|"))).filter((reply) => reply !== "QUEUED");
 }
 
-/** Accepts transactions over several keys that are not batches. `batch_test.ts` tests the default. */
+/** Runs transactions key by key. `atomic_run_test.ts` tests the default. */
 const SPLIT = { splitTransactions: true };
 
 const last = async (client: RedisClient, commands: string) => (await say(client, commands)).at(-1);
@@ -73,19 +73,16 @@ Deno.test("SELECT in a transaction changes which key the later commands mean", a
       ["OK", 1, 2, "OK", 1, "OK", "2", "2", "OK"],
     );
     assertEquals(await say(client, "GET k|SELECT 0|GET k"), ["1", "OK", null]);
-    assertMatch(
-      String(await last(client, "WATCH k|MULTI|SELECT 1|INCR k|EXEC")),
-      /^-EXECABORT .* watched key/,
-    );
+    assertEquals(await last(client, "WATCH k|MULTI|SELECT 1|INCR k|SELECT 0|EXEC"), ["OK", 3, "OK"]);
     assertEquals(await last(client, "WATCH k|SELECT 1|MULTI|SELECT 0|INCR k|EXEC"), ["OK", 1]);
-    assertMatch(String(await last(client, "WATCH k|SELECT 1|WATCH k")), /^-ERR WATCH is not supported/);
+    assertEquals(await last(client, "WATCH k|SELECT 1|WATCH k|INCR k|SELECT 0|MULTI|INCR k|EXEC"), null);
   }, SPLIT);
 });
 
 Deno.test("a command that cannot be atomic makes EXEC run nothing", async () => {
   await simulated(3, async (connect) => {
     const client = await connect(0);
-    for (const command of ["DENAMO.PUT k v", "DENAMO.GET k", "MSETNX k 1 j 2", "RPOPLPUSH k j", "GET "]) {
+    for (const command of ["DENAMO.PUT k v", "DENAMO.GET k", "GET "]) {
       const [, refusal, ...rest] = await say(client, `MULTI|SET k 1|${command}|EXEC|EXISTS k`);
       assertMatch(String(refusal), /^-ERR .*(is not supported|is empty)/);
       assertEquals(rest, ["-EXECABORT Transaction discarded because of previous errors.", 0]);
@@ -138,16 +135,25 @@ Deno.test("EXEC runs only if the watched key has not changed since the first WAT
       ["SET k 1", "INCR k", "RESET", true],
       ["SET k 1", "INCR k", "EXEC|DISCARD", false],
     ];
-    for (const [before, meanwhile, then, runs] of cases) {
-      await say(client, `${before}|WATCH k`);
-      await say(other, meanwhile);
-      await cluster.sleep(600);
-      const [reply, value] = (await say(client, `${then}|MULTI|UNWATCH|SET k new|EXEC|GET k`)).slice(-2);
-      assertEquals(
-        [reply, value === "new"],
-        [runs ? ["OK", "OK"] : null, runs],
-        `${before}; ${meanwhile}; ${then}`,
-      );
+    // The transaction writes only the watched key, also another one, only another one, or runs a function.
+    const bodies = [["k", "SET k new"], ["k", "MSET k new j 1"], ["j", "SET j new"], [
+      "k",
+      "RENAME source k",
+    ]];
+    for (const [written, body] of bodies) {
+      for (const [before, meanwhile, then, runs] of cases) {
+        await say(
+          client,
+          `MSET j old source new|${before}|WATCH k${body === "SET k new" ? "" : " unchanged"}`,
+        );
+        await say(other, meanwhile);
+        await cluster.sleep(600);
+        const [reply, value] = (await say(client, `${then}|MULTI|UNWATCH|${body}|EXEC|GET ${written}`)).slice(
+          -2,
+        );
+        const title = `${before}; ${meanwhile}; ${then}; ${body}`;
+        assertEquals([reply, value === "new"], [runs ? ["OK", "OK"] : null, runs], title);
+      }
     }
     assertEquals(await say(client, "WATCH k|MULTI|WATCH k|EXEC"), [
       ...["OK", "OK", "-ERR WATCH inside MULTI is not allowed", []],
@@ -163,7 +169,7 @@ Deno.test("EXEC runs only if the watched key has not changed since the first WAT
   });
 });
 
-Deno.test("if WATCH was refused or has failed, or cannot guard the commands, EXEC runs nothing", async () => {
+Deno.test("if WATCH was refused or has failed, EXEC runs nothing", async () => {
   await simulated(6, async (connect, cluster) => {
     const client = await connect(0);
     const expectAbort = async (commands: string) => {
@@ -171,12 +177,8 @@ Deno.test("if WATCH was refused or has failed, or cannot guard the commands, EXE
       assertMatch(String(reply), /^-EXECABORT /, commands);
       assertEquals(rest, [0, "OK", [null]]);
     };
-    assertMatch(String(await client.ask("WATCH a b")), /^-ERR WATCH is not supported for several keys/);
-    await expectAbort("MULTI|SET a 1");
-    await expectAbort("WATCH a|WATCH b|WATCH a|MULTI|SET a 1");
-    for (const command of ["SET b 1", "GET b", "MSET a 1 b 1", "DBSIZE", "MOVE a 1", "COPY a a DB 1"]) {
-      await expectAbort(`WATCH a|MULTI|SET a 1|${command}`);
-    }
+    assertMatch(String(await client.ask("WATCH a ")), /^-ERR the key is empty/);
+    await expectAbort("WATCH b|MULTI|SET a 1");
     for (const node of ["node2", "node3"]) cluster.simulation!.pauseNode(node);
     assertMatch(String(await client.ask("WATCH a")), /^-(CLUSTERDOWN|TIMEOUT)/);
     for (const node of ["node2", "node3"]) cluster.simulation!.resumeNode(node);
@@ -271,7 +273,7 @@ const KEYS = Array.from({ length: 100 }, (_, i) => `k${i}`);
 /** The commands of `set_many` in Django. */
 const SET_MANY = `MULTI|MSET ${KEYS.join(" v ")} v|EXPIRE ${KEYS.join(" 600|EXPIRE ")} 600|EXEC`;
 
-Deno.test("if the node dies in a transaction of MSET and EXPIRE, no key is left without its time to live", () =>
+Deno.test("if the node dies in a split transaction of MSET and EXPIRE, no key is left without its time to live", () =>
   simulated(12, async (connect, cluster) => {
     const [client, other] = [await connect(0), await connect(1)];
     void say(client, SET_MANY).catch(() => {}); // the connection ends with the node
@@ -280,14 +282,14 @@ Deno.test("if the node dies in a transaction of MSET and EXPIRE, no key is left 
     await cluster.sleep(5_000);
     const ttls = await other.pipeline(KEYS.map((key) => `TTL ${key}`));
     assertEquals(new Set(ttls.map((ttl) => Number(ttl) > 0 ? "expires" : ttl)), new Set(["expires", -2]));
-  }));
+  }, SPLIT));
 
 Deno.test("the keys of an MSET take one step each, side by side, whatever follows in the transaction", async () => {
   using tap = tapChanges();
   await simulated(13, async (connect) => {
     assertEquals(await last(await connect(0), SET_MANY), ["OK", ...KEYS.map(() => 1)]);
     assertEquals([tap.keys, tap.maxRunning], [KEYS, 32]);
-  });
+  }, SPLIT);
 });
 
 Deno.test("steps run in the order of their last commands, and a command between keys divides them", async () => {
@@ -298,7 +300,7 @@ Deno.test("steps run in the order of their last commands, and a command between 
       ["INCR a|INCR b|INCR c|GET a", [1, 1, 1, "1"], "bca"],
       ["EXISTS a b a x|DEL a b b|INCR b|INCR a", [3, 2, 1, 1], "ba"],
       ["MSET a 1 b 2 a 3|MGET a x b|INCR c|INCR a", ["OK", ["3", null, "2"], 2, 4], "bca"],
-      ["INCR a|COPY a d|INCR a|GET d", [5, 1, 6, "5"], "ada"],
+      ["INCR a|COPY a d|INCR a|GET d", [5, 1, 6, "5"], "aa"],
       ["INCR a|MSET a 0 b|INCR a", [7, "-ERR wrong number of arguments for 'mset' command", 8], "a"],
     ];
     for (const [commands, replies, steps] of cases) {
@@ -308,18 +310,6 @@ Deno.test("steps run in the order of their last commands, and a command between 
     assertEquals(tap.maxRunning, 1);
   }, SPLIT);
 });
-
-Deno.test("a transaction that writes several keys of one tag is refused, and changes nothing", () =>
-  simulated(15, async (connect) => {
-    const client = await connect(0);
-    for (const command of ["INCR {t}b", "INCR t", "DEL x b{t}", "RENAME {t}a {t}b", "EVAL return 1 {t}b"]) {
-      const [, refusal, ...rest] = await say(client, `MULTI|SET {t}a 1|${command}|EXEC|EXISTS {t}a`);
-      assertMatch(String(refusal), /^-ERR a transaction that writes several keys of one \{tag\}/);
-      assertEquals(rest, ["-EXECABORT Transaction discarded because of previous errors.", 0]);
-    }
-    const allowed = "MULTI|INCR {t}a|GET {t}b|COPY {t}b {t}a|INCR {u}a|INCR {}a|INCR {}b|EXEC";
-    assertEquals(await last(client, allowed), [1, null, 0, 1, 1, 1]);
-  }, SPLIT));
 
 for (const ordered of [false, true]) {
   const [how, tag] = ordered ? ["with resp.ordered", ""] : ["within a tag", "{t}"];

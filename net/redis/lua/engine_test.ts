@@ -85,7 +85,7 @@ function checkAbortsCannotBeCaught(): void {
       `coroutine.resume(coroutine.create(${touch}))`,
     ]
   ) {
-    assertMatch(evaluate(`${catcher} return 1`), /^aborted: a script may use only one key/);
+    assertMatch(evaluate(`${catcher} return 1`), /^aborted: a script that uses other keys/);
   }
 }
 
@@ -230,7 +230,7 @@ testPlanted("the source of a script goes to Lua unchecked", checkBytecodeIsRefus
 
 testPlanted("a second key is an ordinary error", checkAbortsCannotBeCaught, () => {
   substituteMethod(KeySpace.prototype, "key", () => () => {
-    throw new ReplyError("ERR a script may use only one key");
+    throw new ReplyError("ERR a script that uses other keys");
   });
 });
 

@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Arguments, word, wrongArity } from "../datatypes/arguments.ts";
 import { fitsArity } from "../datatypes/command.ts";
-import { type KeySpace, StepAborted } from "../datatypes/key_space.ts";
+import { type KeySpace, needsTransaction, StepAborted } from "../datatypes/key_space.ts";
 import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "../datatypes/script_commands.ts";
 import { findDataCommand, runCommand, type StepWriter } from "../datatypes/step.ts";
@@ -98,7 +98,7 @@ function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean
     if (!raisesErrors) return pushError(lua, `ERR ${UNKNOWN_COMMAND}`);
     // Abort and undo the whole script. The command may be valid in Redis, so the script's author would not expect the
     // script to stop halfway.
-    const reason = `a script can use only commands on its key, and not '${word(words[0]!)}'`;
+    const reason = `a script can use only commands that name their keys, and not '${word(words[0]!)}'`;
     throw new StepAborted("bad-request", `${UNKNOWN_COMMAND}: ${reason}; nothing was changed`);
   }
   pushReply(lua, writer.result);
@@ -141,4 +141,18 @@ const KEYLESS: Readonly<
   },
   ping: { arity: -1, run: (_, words) => words.length > 2 ? wrongArity("ping") : words[1] ?? "PONG" },
   echo: { arity: 2, run: (_, words) => words[1]! },
+  publish: { arity: 3, run: (space, words) => publish(space, words, false) },
+  spublish: { arity: 3, run: (space, words) => publish(space, words, true) },
 };
+
+function publish(space: KeySpace, [_name, channel, payload]: Arguments, isSharded: boolean): RedisReply {
+  const { guard } = space.setting;
+  if (guard === undefined) throw needsTransaction();
+  space.spend(channel!.length + payload!.length);
+  try {
+    return guard.publish(channel!.slice(), payload!.slice(), isSharded);
+  } catch (error) {
+    if (error instanceof ReplyError) return error;
+    throw error;
+  }
+}

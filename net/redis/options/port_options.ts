@@ -21,11 +21,10 @@ export interface RedisPortOptions {
   readonly tls?: Pick<RedisTls, "secure"> | null;
   /** The setting `resp.ordered`. See {@link pipelineOrderOf}. */
   readonly isOrdered?: boolean | undefined;
-  /**
-   * Whether a transaction over several keys that is not a batch is accepted, and runs as one step per key without
-   * isolation. Default false.
-   */
+  /** Whether MULTI, MSET, MGET and DEL run key by key, without isolation. Default false. */
   readonly splitsTransactions?: boolean;
+  /** Holds transactions back until all members have been upgraded. See `CoordinatorOptions.transactionGate`. */
+  readonly transactionGate?: { knock(): { readonly message: string; readonly isOpening: boolean } | null };
   /** Whether the port serves Cluster clients. Default false. */
   readonly isCluster?: boolean;
   /** A step that needs more work units than this is scheduled as long-running work. Default: `SHORT_STEP_WORK`. */
@@ -57,8 +56,8 @@ export interface RedisPortOptions {
  * The order in which pipelined commands take effect.
  *
  * - `strict`: each command waits for the reply to the previous one.
- * - `sequence`: the order in which they were sent, except in a bulk load (`../ordering/sequence.ts`).
- * - `by-key`: only commands with the same key or `{tag}` keep their order (`../ordering/task_order.ts`).
+ * - `sequence`: the order in which they were sent, except in a bulk load (`../ordering/scheduler.ts`).
+ * - `by-key`: only commands with the same key or `{tag}` keep their order (`../ordering/key_order.ts`).
  */
 export type PipelineOrder = "strict" | "sequence" | "by-key";
 

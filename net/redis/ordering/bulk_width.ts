@@ -6,7 +6,7 @@
  * load widens only while its writes are answered quickly.
  */
 
-/** The largest multiple of a connection's usual capacity (`command_weight.ts`) that a bulk load may use. */
+/** The largest multiple of a connection's usual number of keys in flight that a bulk load may use. */
 const MAX_FACTOR = 8;
 /** A write that takes longer than this returns the load to the usual capacity. */
 const QUICK_MS = 60;

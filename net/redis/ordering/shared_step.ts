@@ -12,7 +12,8 @@
 
 import type { Failure } from "../../../actors/dynamo/quorum/failure.ts";
 import type { CommandClient } from "../client/command_client.ts";
-import { runOnKey } from "../keys/data_commands.ts";
+import { needsTransaction, runOnKey } from "../keys/atomic_run.ts";
+import { runComputed } from "../keys/computed_run.ts";
 import type { RedisReply } from "../datatypes/reply.ts";
 import type { CommandCall } from "../client/resp_command.ts";
 import { inSlice } from "../client/scheduling.ts";
@@ -36,7 +37,7 @@ export interface SharedCall {
   /** Delivers the command's reply. Calls after the first are ignored. */
   answer(reply: RedisReply): void;
   /** May be called before the reply, once later commands cannot overtake this one. See `KvChange.onApplied`. */
-  readonly onApplied?: () => void;
+  readonly onApplied?: (() => void) | undefined;
 }
 
 /** A client whose commands are paused while it has too many unread replies. */
@@ -69,7 +70,8 @@ export async function runTogether(client: ReadingClient, calls: readonly SharedC
         maxCalls = TOO_LONG.includes(error.failure.code) ? Math.ceil(part.length / PARTS) : 1;
         continue;
       }
-      for (const { answer } of part) answer(error);
+      const reply = needsTransaction(error) ? await runScriptAlone(client, part[0]!.call) : error;
+      for (const { answer } of part) answer(reply);
     }
     lastCount = part.length;
     at += part.length;
@@ -89,6 +91,21 @@ function runPart(client: ReadingClient, part: readonly SharedCall[]): ReturnType
     mayEndEarly: part.length > 1,
     onApplied: part[0]!.onApplied && onApplied,
   });
+}
+
+/** Runs a script that has turned out to need more than its one key. */
+async function runScriptAlone(
+  client: ReadingClient,
+  { command, words, keys }: CommandCall,
+): Promise<RedisReply> {
+  const [{ database }, key] = [client, keys[0]!];
+  const hold = client.reservationOf(key);
+  try {
+    return (await runComputed(client, [{ command, words, keys, database }], [{ key, database }], hold))![0]!;
+  } catch (error) {
+    if (error instanceof RequestFailed) return error;
+    throw error;
+  }
 }
 
 function isOverloaded({ code, definite }: Failure): boolean {

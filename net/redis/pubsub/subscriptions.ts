@@ -130,6 +130,11 @@ export class Subscriptions {
     return kind === undefined ? own.channel.size + own.pattern.size + own.shard.size : own[kind].size;
   }
 
+  /** The number of this node's clients that have subscribed to a channel by its name. */
+  countSubscribers({ channel, isSharded }: Publication): number {
+    return this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel))?.subscribers.size ?? 0;
+  }
+
   has(client: Receiver, kind: SubscriptionKind, name: Uint8Array): boolean {
     const own = this.#receivers.get(client), topic = this.#topics[kind].get(decodeLatin1(name));
     return own !== undefined && topic !== undefined && topic.subscribers.has(own);

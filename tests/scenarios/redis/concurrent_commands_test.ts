@@ -8,7 +8,7 @@ import { bulk, EncodedReply } from "../../../net/redis/datatypes/reply.ts";
 import { runStep } from "../../../net/redis/datatypes/step.ts";
 import { word } from "../../../net/redis/datatypes/arguments.ts";
 import { GC_EVERY_MS, GC_WAIT_MS } from "../../../actors/dynamo/recovery/gc_rules.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import {
   substitute,
   substituteMethod,
@@ -16,7 +16,8 @@ import {
 } from "../../../storage/util/testing/substitute.ts";
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import type { ControlClient } from "../../../net/redis/client/control_client.ts";
-import * as dataModule from "../../../net/redis/keys/data_commands.ts";
+import * as changeModule from "../../../actors/dynamo/atomic/change.ts";
+import * as attemptModule from "../../../actors/dynamo/transaction/attempt.ts";
 import * as storeModule from "../../../net/redis/keys/store.ts";
 import type { Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { simulated } from "../../../net/redis/testing/simulated.ts";
@@ -59,36 +60,33 @@ function promise(title: string, scenario: Scenario, bug: string, plant: () => vo
 function readThenWrite(): void {
   substitute(storeModule, (original) => ({
     async change(client, key, calls) {
-      const keys = await original.readAll(client, [key]);
+      const keys = [[key, await original.readAs(client, key, (found) => found)] as const];
       const space = new KeySpace({ keys, nowMs: client.server.options.wallMs()!, seed: 0, mayWrite: true });
       const replies = runStep(space, calls, client.protocol).map((bytes) => new EncodedReply(bytes));
-      const [alias, next] = [bulk("next"), space.key(key).value()];
-      const words = next === null ? [bulk("del"), key] : [bulk("copy"), alias, key, bulk("replace")];
-      await original.change(client, key, [words], { inputs: [[alias, next]] });
-      return { isWritten: true, replies };
-    },
-  }));
-}
-
-function stepPerCommand(): void {
-  substitute(dataModule, (original) => ({
-    async runOnKey(client, key, calls) {
-      const replies = [];
-      for (const words of calls) replies.push(...(await original.runOnKey(client, key, [words]))!);
+      const change = { kind: "overwrite", value: null, ...space.key(key).value() } as const;
+      await client.server.kv.ask(client.user, { kind: "change", key, change });
       return replies;
     },
   }));
 }
 
-/** Steps that begin with one of these commands ignore whether their key has changed. */
-function unguarded(...names: string[]): () => void {
-  return () =>
-    substitute(storeModule, (original) => ({
-      change(client, key, calls, options = {}) {
-        const { watched: _, ...others } = options;
-        return original.change(client, key, calls, names.includes(word(calls[0]![0])) ? others : options);
-      },
-    }));
+function stepPerCommand(): void {
+  substitute(storeModule, (original) => ({
+    async change(client, key, calls) {
+      const replies = [];
+      for (const words of calls) replies.push(...(await original.change(client, key, [words]))!);
+      return replies;
+    },
+  }));
+}
+
+function ignoreWatch(): void {
+  substitute(changeModule, () => ({ hasChangedSince: () => false }));
+}
+
+/** A computed change is prepared even if its key has changed since it was read. */
+function prepareUnchecked(): void {
+  substitute(attemptModule, ({ toChange }) => ({ toChange: (part) => toChange({ ...part, checks: [] }) }));
 }
 
 // --- exactly one wins ---------------------------------------------------------------------------------------
@@ -112,7 +110,7 @@ function race(before: string, commands: string, won: Answer, after: readonly [st
 }
 
 const READ_THEN_WRITE = ["a command reads, and then writes", readThenWrite] as const;
-const ANY_SOURCE = ["the source is deleted even if it has changed", unguarded("del")] as const;
+const UNCHECKED = ["the keys are written even if they have changed", prepareUnchecked] as const;
 
 const RACES: Readonly<Record<string, readonly [Scenario, bug: string, plant: () => void]>> = {
   SADD: [race("PING", "SADD k$ m", 1, ["SCARD k$", 1]), ...READ_THEN_WRITE],
@@ -126,15 +124,15 @@ const RACES: Readonly<Record<string, readonly [Scenario, bug: string, plant: () 
   ],
   RENAME: [
     race("SET k$ v", "RENAME k$ to$", "OK", ["MGET k$ to$", [null, "v"]]),
-    "the keys are written even if they have changed",
-    unguarded("copy", "del"),
+    ...UNCHECKED,
   ],
-  "RENAMENX to different keys": [race("SET k$ v", "RENAMENX k$ to$:#", 1, ["EXISTS k$", 0]), ...ANY_SOURCE],
+  "RENAMENX to different keys": [race("SET k$ v", "RENAMENX k$ to$:#", 1, ["EXISTS k$", 0]), ...UNCHECKED],
   SMOVE: [
     race("SADD k$ m n", "SMOVE k$ to$ m", 1, ["MULTI|SMEMBERS k$|SMEMBERS to$|EXEC", [["n"], ["m"]]]),
-    "the member is removed even if the set has changed",
-    unguarded("srem"),
+    ...UNCHECKED,
   ],
+  MSETNX: [race("PING", "MSETNX k$ # k$:# 1", 1, ["EXISTS k$", 1]), ...UNCHECKED],
+  LMOVE: [race("RPUSH k$ job", "LMOVE k$ to$:# LEFT LEFT", "job", ["EXISTS k$", 0]), ...UNCHECKED],
 };
 
 for (const [name, [scenario, bug, plant]] of Object.entries(RACES)) {
@@ -161,7 +159,7 @@ promise(
 promise(
   "a hash that SET has replaced does not come back when the string expires",
   async ([a, b], cluster) => {
-    await a!.pipeline(["HSET k secret 1", "SET k v PX 300"]);
+    for (const command of ["HSET k secret 1", "SET k v PX 300"]) await a!.ask(command);
     for (const waitMs of [400, 10_000]) {
       await cluster.sleep(waitMs);
       assertEquals(
@@ -187,7 +185,7 @@ promise(
           sloppy: false,
           ttlMs: 300,
         });
-        return { isWritten: true, replies: [new EncodedReply(bulk("+OK\r\n"))] };
+        return [new EncodedReply(bulk("+OK\r\n"))];
       },
     })),
   "the hash is back",
@@ -232,7 +230,7 @@ promise(
     assert(conflicts > 0, "the connections have not raced");
   },
   "EXEC ignores WATCH",
-  unguarded("hset"),
+  ignoreWatch,
   "an update is lost",
 );
 
@@ -249,7 +247,10 @@ promise(
   () => {
     let watched: WatchedKey;
     substitute(storeModule, (original) => ({
-      watch: (client, key) => (watched = (client as ControlClient).watched!, original.watch(client, key)),
+      watch(client, key, database) {
+        [watched] = [...(client as ControlClient).watched!.keys.values()] as [WatchedKey];
+        return original.watch(client, key, database);
+      },
     }));
     substituteMethod(Transaction.prototype, "execute", (original) =>
       function (this: Transaction) {
@@ -261,72 +262,6 @@ promise(
 );
 
 // --- two keys -----------------------------------------------------------------------------------------------
-
-/** The copy of one RENAME is held up until another RENAME, and then a SET of the destination, have been answered. */
-async function lateCopy(): Promise<void> {
-  const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  let copies = 0;
-  substitute(storeModule, (original) => ({
-    async change(client, key, calls, options) {
-      if (word(calls[0]![0]) === "copy" && copies++ === 0) await (arrived.resolve(), released.promise);
-      return await original.change(client, key, calls, options);
-    },
-  }), { keepsAssertions: true });
-  await play(async ([slow, fast]) => {
-    await fast!.ask("SET from old");
-    const late = slow!.ask("RENAME from to");
-    await arrived.promise;
-    assertEquals(await fast!.pipeline(["RENAME from to", "SET to new"]), ["OK", "OK"]);
-    released.resolve();
-    assertEquals([await late, await fast!.ask("GET to")], ["-ERR no such key", "new"], "a write is lost");
-  });
-}
-
-testWithSubstitutes(
-  "the copy of a RENAME that has lost replaces no later write of the destination",
-  lateCopy,
-);
-
-testWithSubstitutes("planted bug: RENAME copies even if the destination has changed", async () => {
-  unguarded("copy")();
-  await assertRejects(lateCopy, Error, "a write is lost");
-});
-
-/** The commands that compute the set `to` from the set `from`. */
-const STORES = ["COPY from to REPLACE", "SUNIONSTORE to from other", "SDIFFSTORE to from other"];
-
-/** The write of a command is held up until another client has changed the source, and has run the same command. */
-async function lateStore(command: string): Promise<void> {
-  const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  let writes = 0;
-  substitute(storeModule, (original) => ({
-    async change(client, key, calls, options) {
-      if (options?.inputs !== undefined && writes++ === 0) {
-        arrived.resolve();
-        await released.promise;
-      }
-      return await original.change(client, key, calls, options);
-    },
-  }), { keepsAssertions: true });
-  await play(async ([slow, fast]) => {
-    await slow!.ask("SADD from a");
-    const late = slow!.ask(command);
-    await arrived.promise;
-    await fast!.ask("SADD from b");
-    const reply = await fast!.ask(command);
-    released.resolve();
-    assertEquals([await late, await fast!.ask("SMEMBERS to")], [reply, ["a", "b"]], "the result is outdated");
-  });
-}
-
-for (const command of STORES) {
-  testWithSubstitutes(`a slow ${command} does not replace a newer result`, () => lateStore(command));
-}
-
-testWithSubstitutes("planted bug: SUNIONSTORE writes even if the destination has changed", async () => {
-  unguarded("sunionstore")();
-  await assertRejects(() => lateStore(STORES[1]!), Error, "the result is outdated");
-});
 
 Deno.test("fifty connections that each add a member and store the union all succeed, and the result is complete", () =>
   play(async ([reader], _, connect) => {
@@ -352,34 +287,18 @@ Deno.test("a command that merges a source into a busy destination succeeds, and 
     assertEquals([typeof reply, await merger!.ask("SCARD to")], ["number", count + 1]);
   }));
 
-promise(
-  "moves in opposite directions never leave the data under neither key",
-  async ([a, b]) => {
+Deno.test("moves in opposite directions never leave the data under neither key, nor under both", () =>
+  play(async ([a, b]) => {
     for (let round = 0; round < ROUNDS; round++) {
       const [x, y] = [`x${round}`, `y${round}`];
-      for (const [command, member] of [["RENAME", ""], ["SMOVE", " m"]]) {
+      for (const [command, member, reply] of [["RENAME", "", "OK"], ["SMOVE", " m", 1]] as const) {
         await a!.pipeline([`SADD ${x} m`, `SADD ${y} m`]);
         const moves = [a!.ask(`${command} ${x} ${y}${member}`), b!.ask(`${command} ${y} ${x}${member}`)];
-        for (const reply of await Promise.all(moves)) {
-          assertMatch(String(reply), /^(OK|1|-ERR another client .*)$/);
-        }
-        assertEquals(await a!.ask(`SUNION ${x} ${y}`), ["m"], "the data is lost");
+        assertEquals(await Promise.all(moves), [reply, reply]);
+        assertEquals(await a!.ask(`EXISTS ${x} ${y}`), 1);
       }
     }
-  },
-  "SMOVE does not write a destination that has the member",
-  () =>
-    substitute(storeModule, (original) => ({
-      async change(client, key, calls, options) {
-        if (word(calls[1]?.[0]) !== "smove") return await original.change(client, key, calls, options);
-        const checked = await original.change(client, key, [calls[0]!, calls[0]!]);
-        return original.isOne(checked.replies![0]!)
-          ? checked
-          : await original.change(client, key, calls, options);
-      },
-    })),
-  "the data is lost",
-);
+  }));
 
 Deno.test("connections that move different members of one set all succeed", () =>
   play(async (clients) => {

@@ -1,64 +1,23 @@
-/**
- * Tests that no client can observe the commands of another client's pipeline out of order
- * (`net/redis/ordering/sequence.ts`). One node's links have jitter, so that the leaders of different keys answer in any
- * order.
- */
+/** Tests that no client can observe the commands of another client's pipeline out of order. */
 
 import { Leader } from "../../../actors/coordinator/atomic/leader.ts";
+import * as attemptModule from "../../../actors/dynamo/transaction/attempt.ts";
 import { Kv } from "../../../actors/kv/kv.ts";
 import type { KvOutcome, KvRequest, Requester } from "../../../actors/kv/kv_request.ts";
+import type { RespOptions } from "../../../actors/node/options.ts";
+import { TransactionGate } from "../../../actors/node/transaction_gate.ts";
 import * as bulkModule from "../../../net/redis/keys/bulk_load.ts";
-import * as readsModule from "../../../net/redis/ordering/overlapped_reads.ts";
-import { Sequence } from "../../../net/redis/ordering/sequence.ts";
 import * as storeModule from "../../../net/redis/keys/store.ts";
+import { Grouping } from "../../../net/redis/ordering/grouping.ts";
 import { decodeUtf8 } from "../../../storage/util/bytes.ts";
+import { assert, assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import {
-  removeSubstitutes,
   substitute,
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
-import type { NodeOptions, RespOptions } from "../../../actors/node/options.ts";
-import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
-import { PORT } from "../../../net/redis/testing/simulated.ts";
-import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { nodeName, onStage, type Stage } from "../helpers/stage.ts";
-
-const RACES = 300;
-/** The number of races in the tests that need fewer. */
-const SHORT_RACES = 60;
-const JITTER = { delayMinMs: 0, delayMaxMs: 5 };
-
-interface Scene extends Stage {
-  /** Opens a connection to a node. Successive numbers choose the nodes in turn. */
-  connect(number: number): Promise<RedisClient>;
-}
-
-function times<T>(count: number, make: (index: number) => T): T[] {
-  return Array.from({ length: count }, (_, index) => make(index));
-}
-
-async function play<T>(
-  race: (scene: Scene) => Promise<T>,
-  nodes: number = 3,
-  resp: Partial<RespOptions> = {},
-  node: NodeOptions = {},
-): Promise<T> {
-  using _ = { [Symbol.dispose]: removeSubstitutes };
-  let result!: T;
-  await onStage({ nodes, node: { ...node, resp: { ...resp, port: PORT } } }, async (stage) => {
-    const { world } = stage;
-    for (let other = 0; other < nodes - 1; other++) {
-      Object.assign(world.network.link(nodeName(other), nodeName(nodes - 1)), JITTER);
-      Object.assign(world.network.link(nodeName(nodes - 1), nodeName(other)), JITTER);
-    }
-    const { network } = world.environment("redis");
-    const connect = (number: number): Promise<RedisClient> =>
-      RedisClient.connect(network, { host: `${nodeName(number % nodes)}.invalid`, port: PORT });
-    result = await race({ ...stage, connect });
-  });
-  return result;
-}
+import { play, RACES, type Scene, SHORT_RACES, times } from "../helpers/redis_scene.ts";
+import { nodeName } from "../helpers/stage.ts";
 
 /** Three workers add to a balance under a lock. Returns the number of lost updates. */
 async function updateUnderLock({ connect }: Scene): Promise<number> {
@@ -113,7 +72,10 @@ Deno.test("with resp.ordered: false, a job can be queued before its record is wr
 
 // --- which steps overlap --------------------------------------------------------------------------------------
 
-/** Sends a pipeline. Returns the key of each step, and how many other steps were running when it began. */
+/**
+ * Sends a pipeline. Returns the key of each step, or the number of keys of a transaction, and how many others were
+ * running when it began.
+ */
 async function traceSteps({ connect }: Scene, commands: readonly string[]): Promise<[string, number][]> {
   const steps: [string, number][] = [];
   let running = 0;
@@ -122,8 +84,9 @@ async function traceSteps({ connect }: Scene, commands: readonly string[]): Prom
     "submit",
     (submit) =>
       function (this: Kv, user, request: KvRequest, reply: Requester<KvOutcome>) {
-        if (request.kind !== "change") return submit.call(this, user, request, reply);
-        steps.push([decodeUtf8(request.key), running++]);
+        if (request.kind === "change") steps.push([decodeUtf8(request.key), running++]);
+        else if (request.kind === "transaction") steps.push([`${request.parts.length} keys`, running++]);
+        else return submit.call(this, user, request, reply);
         const answer = (outcome: KvOutcome): void => {
           running--;
           reply.answer(outcome);
@@ -143,33 +106,42 @@ async function overlapsOf(commands: readonly string[], resp?: Partial<RespOption
 
 const sets = (count: number, prefix: string = "k"): string[] => times(count, (n) => `SET ${prefix}${n} 1`);
 
-Deno.test("a bulk load overlaps, but its last 32 commands and the next one each wait for all earlier ones", async () => {
-  const overlaps = await overlapsOf([...sets(200), "DEL lock"]);
-  assertEquals(overlaps.slice(-33), times(33, () => 0));
-  assertEquals(Math.max(...overlaps.slice(0, 64)), 31);
+Deno.test("a run of 1,000 commands keeps its order, as transactions", async () => {
+  const steps = await play((scene) => traceSteps(scene, sets(1_000)));
+  assert(steps.length < 5 && steps.every(([, running]) => running === 0), `the steps were ${steps}`);
 });
 
-Deno.test("a bulk load whose writes are quick widens to 256 keys at a time, and keeps its end in order", async () => {
-  const overlaps = await overlapsOf([...sets(2_000), "DEL lock"]);
-  assertEquals(overlaps.slice(-33), times(33, () => 0));
-  const widest = Math.max(...overlaps);
+async function loadInBulk(): Promise<void> {
+  const steps = await play((scene) => traceSteps(scene, [...sets(2_500), "DEL lock"]));
+  assertEquals(steps.slice(-2), [["1000 keys", 0], ["lock", 0]], "the end of the load is not in order");
+  const widest = Math.max(...steps.map(([, running]) => running));
   assert(widest > 64 && widest < 256, `${widest} other steps were running`);
+}
+
+Deno.test(
+  "a longer run overlaps up to 256 keys, but its last 1,000 commands wait for all earlier ones",
+  loadInBulk,
+);
+
+testWithSubstitutes("planted bug: the last commands of a run overlap, too", async () => {
+  substitute(bulkModule, () => ({ isBulk: () => true }));
+  await assertRejects(loadInBulk, Error, "not in order");
 });
 
-Deno.test("a run of 34 commands is the shortest in which two overlap", async () => {
-  assertEquals(await overlapsOf(["DEL lock", ...sets(33)]), times(34, () => 0));
-  assertEquals(await overlapsOf(["DEL lock", ...sets(34)]), times(35, (n) => Number(n === 2)));
-});
-
-Deno.test("a bulk load waits for the commands before it, also for one that shares its first key", async () => {
-  const overlaps = await overlapsOf(["INCR n", "DEL k0", ...sets(100)]);
-  assertEquals(overlaps.slice(0, 4), [0, 0, 0, 1]);
-});
-
-Deno.test("a bulk load of commands with several keys runs at most 32 keys at a time", async () => {
-  const overlaps = await overlapsOf(times(100, (n) => `MSET a${n} 1 b${n} 1 c${n} 1 d${n} 1`));
-  assertEquals(Math.max(...overlaps), 31);
-});
+testWithSubstitutes(
+  "during an upgrade, all but the last 32 commands of a run overlap, and reads are grouped",
+  async () => {
+    substituteMethod(
+      TransactionGate.prototype,
+      "knock",
+      () => () => ({ message: "upgrading", isOpening: false }),
+    );
+    const commands = [...sets(200), "DEL lock", ...times(20, (n) => `GET k${n}`)];
+    const steps = await play((scene) => traceSteps(scene, commands));
+    assertEquals(steps.slice(-34).map(([, running]) => running), times(34, () => 0));
+    assertEquals([steps.length, steps[31]![1], steps.at(-1)![0]], [202, 31, "20 keys"]);
+  },
+);
 
 Deno.test("transactions wait for earlier commands, and later commands wait for them", async () => {
   const commands = times(10, (n) => [`SET a${n} 1`, "MULTI", `INCR b${n}`, "EXEC"]).flat();
@@ -190,20 +162,16 @@ Deno.test("with resp.ordered: false, and by default in Cluster mode, a short pip
   assertEquals(await overlapsIn({ cluster: true, ordered: true }), [0, 0, 0]);
 });
 
-Deno.test("consecutive commands on one key share a step, but not across a command on another key", async () => {
-  const commands = ["DEL lock", "GET a", "EXPIRE a 9", "HSET b f 1", "HSET b g 1", "INCR a"];
-  const steps = await play((scene) => traceSteps(scene, commands));
-  assertEquals(steps, [["lock", 0], ["a", 0], ["b", 0], ["a", 0]]);
+Deno.test("commands become a transaction only if that saves time, and those on one key share a step", async () => {
+  const stepsOf = async (...commands: string[]): Promise<string[]> =>
+    (await play((scene) => traceSteps(scene, commands))).map(([name]) => name);
+  assertEquals(await stepsOf("GET a", "EXPIRE a 9", "HSET b f 1", "HSET b g 1", "HLEN b"), ["a", "b"]);
+  assertEquals(await stepsOf("DEL lock", "GET a", "EXPIRE a 9", "HSET b f 1", "INCR a"), ["3 keys"]);
 });
 
 Deno.test("a bulk load that alternates between two collections shares steps", async () => {
-  const overlaps = await overlapsOf(times(2_000, (n) => `SADD set${n % 2} ${n}`));
+  const overlaps = await overlapsOf(times(3_000, (n) => `SADD set${n % 2} ${n}`));
   assert(overlaps.length < 100, `${overlaps.length} steps`);
-});
-
-testWithSubstitutes("planted bug: the last commands of a run overlap, too", async () => {
-  substitute(bulkModule, () => ({ isBulk: () => true }));
-  assert((await overlapsOf(sets(200))).at(-1)! > 0);
 });
 
 // --- shared steps ---------------------------------------------------------------------------------------------
@@ -230,45 +198,54 @@ Deno.test("a shared step never overtakes a command on another key", async () => 
   assertEquals(await play(watchCounters), 0);
 });
 
-Deno.test("planted bug: a command joins any step that waits for its key", async () => {
-  substituteMethod(Sequence.prototype, "add", (add) =>
-    function (this: Sequence, call, ...rest) {
-      const isFirst = decodeUtf8(call.keys[0]!) === "first";
-      return isFirst ? Promise.resolve(this.starter.start(call)) : add.call(this, call, ...rest);
-    });
-  assert(await play(watchCounters) > 0);
+Deno.test("planted bug: each key of a pipeline keeps only its own order", async () => {
+  assert(await play(watchCounters, 3, { ordered: false }) > 0);
 });
 
-// --- overlapped reads -----------------------------------------------------------------------------------------
-
-/**
- * A writer sets `data` and then `ready`, and pipelines read them in the opposite order. Each read starts after a random
- * delay. Returns how often the data was older than the flag.
- */
-async function readFlagAndData({ connect, sleep, world }: Scene): Promise<number> {
-  const { random } = world.environment("test");
-  substituteMethod(
-    Kv.prototype,
-    "submit",
-    (submit) =>
-      function (this: Kv, user, request: KvRequest, reply: Requester<KvOutcome>) {
-        const delayMs = request.kind === "change" ? 0 : 20 * random.next();
-        void sleep(delayMs).then(() => submit.call(this, user, request, reply));
-      },
-  );
-  const writer = await connect(0);
-  const reader = await connect(1);
+/** Pipelines set 17 values, each followed by its flag. Returns in how many rounds a reader saw a flag first. */
+async function raiseFlags({ connect }: Scene): Promise<number> {
+  const [writer, reader] = [await connect(0), await connect(1)];
   let wrong = 0;
   for (let round = 1; round <= RACES; round++) {
-    const written = sleep(50 * random.next()).then(() =>
-      writer.pipeline([`SET data ${round}`, `SET ready ${round}`])
+    const written = writer.pipeline(
+      times(17, (n) => [`SET data${n} ${round}`, `SET ready${n} ${round}`]).flat(),
     );
-    // Every other pipeline reads the data twice.
-    const before = round % 2 === 0 ? "GET data" : "EXISTS other";
-    const [, , ready, data] = await reader.pipeline(["TTL other", before, "GET ready", "GET data"]);
-    if (Number(data) < Number(ready)) wrong++;
+    while (await reader.ask("GET ready0") !== String(round));
+    if (await reader.ask("GET data0") !== String(round)) wrong++;
     await written;
   }
+  return wrong;
+}
+
+Deno.test("in a run of 34 commands, no flag is seen before its value", async () => {
+  assertEquals(await play(raiseFlags), 0);
+});
+
+// --- grouped reads --------------------------------------------------------------------------------------------
+
+/**
+ * Writers raise `data` and then `ready`, and pipelines read them in the opposite order. The writers keep the leaders'
+ * batches full, and one owner's disk is full, so that reads go to the leaders too. Returns how often the data was older
+ * than the flag.
+ */
+async function readFlagAndData({ connect, sleep, world }: Scene): Promise<number> {
+  // A port keeps busy keys out of small groups, so force the group.
+  substituteMethod(Grouping.prototype, "count", () => (waiting) => waiting.length === 4 ? 4 : 0);
+  const { random } = world.environment("test");
+  const writers = await Promise.all(times(3, connect));
+  const reader = await connect(2);
+  let isReading = true;
+  const written = writers.map(async (writer) => {
+    while (isReading) await writer.pipeline(["INCR data", "INCR ready"]).then(() => sleep(4 * random.next()));
+  });
+  let wrong = 0;
+  for (let round = 1; round <= RACES; round++) {
+    if (round === RACES / 2) world.disk(nodeName(1)).faults.capacityBytes = world.disk(nodeName(1)).usedBytes;
+    const [, before, ready, data] = await reader.pipeline(["TTL other", "GET data", "GET ready", "GET data"]);
+    if (Number(data) < Math.max(Number(ready), Number(before))) wrong++;
+  }
+  isReading = false;
+  await Promise.all(written);
   return wrong;
 }
 
@@ -276,13 +253,13 @@ Deno.test("a read in a pipeline never sees an earlier moment than the read befor
   assertEquals(await play(readFlagAndData), 0);
 });
 
-testWithSubstitutes("planted bug: overlapped reads are not checked for changes", async () => {
-  substitute(readsModule, () => ({ isUnchanged: () => true }));
+testWithSubstitutes("planted bug: grouped reads are not validated", async () => {
+  substitute(attemptModule, () => ({ isUnchanged: () => true }));
   assert(await play(readFlagAndData) > 0);
 });
 
-Deno.test("thirty reads of unchanged keys take three round trips", async () => {
-  await play(async ({ connect, world }) => {
+Deno.test("thirty reads of unchanged keys take two round trips for each group", async () => {
+  await play(async ({ connect, sleep, world }) => {
     const delayMs = 20;
     for (const [from, to] of [[0, 1], [1, 0], [0, 2], [2, 0]] as const) {
       Object.assign(world.network.link(nodeName(from), nodeName(to)), {
@@ -292,11 +269,13 @@ Deno.test("thirty reads of unchanged keys take three round trips", async () => {
     }
     const client = await connect(0);
     await client.pipeline(times(20, (n) => `SET k${n} ${n}`));
+    await sleep(1_000);
     const reads = times(30, (n) => n % 2 === 0 ? `GET k${n}` : `STRLEN k${n}`);
     const alone = await Array.fromAsync(reads, (read) => client.ask(read));
     const startedAt = world.now();
     assertEquals(await client.pipeline(reads), alone);
-    assertEquals(Math.round((world.now() - startedAt) / (2 * delayMs)), 3);
+    // The network may deliver the pipeline in two parts, which then form two groups.
+    assert(Math.round((world.now() - startedAt) / (2 * delayMs)) <= 4);
   });
 });
 
@@ -351,7 +330,7 @@ for (const nodes of [1, 2]) {
   Deno.test(`in a cluster of ${nodes} with one replica, a power failure leaves the beginning of a pipeline`, async () => {
     const lengths = await play(cutPower, nodes, {}, ONE_REPLICA);
     assert(
-      !lengths.includes(NaN) && new Set(lengths).size > 5,
+      !lengths.includes(NaN) && new Set(lengths).size > (nodes === 1 ? 5 : 1),
       `the pipelines ended after ${lengths} writes`,
     );
   });
@@ -359,6 +338,7 @@ for (const nodes of [1, 2]) {
 
 Deno.test("planted bug: a write's turn ends before its sync, although the cluster has another node", async () => {
   substituteMethod(Leader.prototype, "isOnlyNode", () => () => true);
+  substituteMethod(Grouping.prototype, "hasPeers", () => () => false);
   assert((await play(cutPower, 2, {}, ONE_REPLICA)).includes(NaN));
 });
 

@@ -19,9 +19,9 @@ interface Task<I> {
  *
  * Reads of different keys with the same tag also run concurrently: each locks the tag in shared mode and its key
  * exclusively. Reads of one key stay in order, so that a later read never returns an older value.
- * `Pipeline.reservationOf` relies on that order too.
+ * `Replies.reservationOf` relies on that order too.
  */
-export class TaskOrder<I> {
+export class KeyOrder<I> {
   readonly #keys = new KeyQueue<Task<I>>(({ value: task }) => {
     if (--task.waitsFor === 0) task.begin!();
   });

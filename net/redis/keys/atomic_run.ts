@@ -1,0 +1,197 @@
+/**
+ * Runs commands as one atomic and isolated unit, in the cheapest way that their keys allow:
+ *
+ *     the commands                   run as                           and their code runs
+ *     write one key                  one atomic change                at the key's leader
+ *     only read one key              one linearizable read            here
+ *     only read several keys         a transaction that only reads    here
+ *     can be divided by key          a transaction with one part      at each written key's leader, and
+ *       (`plan.ts`)                    for each key                     here for the other keys
+ *     include a function of          a transaction that computes      here (`computed_run.ts`)
+ *       several keys                   its changes
+ *
+ * A script that names one key is first taken at its word. If it then uses another key or publishes a message, its step
+ * is aborted without effect, and the unit runs again in the last way.
+ */
+
+import { firstReadBytes } from "../../../actors/calls/large_calls.ts";
+import { storedKeyOf } from "../../../actors/dynamo/object/stored_key.ts";
+import type { Shortcut, TransactionPart } from "../../../actors/dynamo/transaction/transaction.ts";
+import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
+import type { MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { CommandClient } from "../client/command_client.ts";
+import { clientNumberOf } from "../client/scheduling.ts";
+import type { Arguments } from "../datatypes/arguments.ts";
+import { type FoundValue, idOf, TOO_MANY_KEYS } from "../datatypes/key_space.ts";
+import type { EncodedReply, RedisReply } from "../datatypes/reply.ts";
+import { findDataCommand } from "../datatypes/step.ts";
+import { type OnMessages, runComputed } from "./computed_run.ts";
+import { runHere } from "./local_step.ts";
+import { isDivisible, joinReplies, type KeyCommand, type KeyStep, type NamedKey, planSteps } from "./plan.ts";
+import {
+  change,
+  countRead,
+  decodeReplies,
+  encodeStep,
+  isBeyondOneKey,
+  readAs,
+  RequestFailed,
+  type StepOptions,
+  transact,
+} from "./store.ts";
+
+export interface UnitOptions {
+  /** The keys that must not have changed since WATCH. */
+  readonly watched?: readonly NamedKey[];
+  /**
+   * Set if the commands need not be atomic, and only want to save time. They must all be divisible, and none may be a
+   * read-only script. If they only read, the last ones may be left without a reply.
+   */
+  readonly shortcut?: Shortcut;
+  /** Takes the messages of scripts after the commit. By default they are published at once. */
+  readonly onMessages?: OnMessages;
+}
+
+/** Returns the reply to each command; null if a watched key has changed. @throws {RequestFailed} */
+export async function runAtomically(
+  client: CommandClient,
+  commands: readonly KeyCommand[],
+  { watched = [], shortcut, onMessages }: UnitOptions = {},
+): Promise<readonly RedisReply[] | null> {
+  const keys = collectKeys(commands, watched);
+  const hold = client.reservationOf(keys[0]?.key);
+  const areDivisible = commands.every(isDivisible);
+  try {
+    if (keys.length === 1 && areDivisible) {
+      const [{ key, database, watched }] = keys as [NamedKey];
+      const options = { database, watched, mayEndEarly: shortcut !== undefined };
+      return await runOnKey(client, key, commands.map(({ words }) => words), options);
+    }
+    if (commands.every(({ command }) => !command.isWrite && !command.isScript)) {
+      return await readTogether(client, commands, keys, hold, shortcut);
+    }
+    // The script of a key that is only read would run after the commit, which is too late to ask for other keys.
+    if (areDivisible && commands.every(({ command }) => command.isWrite || !command.isScript)) {
+      return await runSteps(client, commands, keys, hold, shortcut);
+    }
+  } catch (error) {
+    if (!needsTransaction(error) || shortcut !== undefined) throw error;
+  }
+  return await runComputed(client, commands, keys, hold, onMessages);
+}
+
+export function needsTransaction(error: unknown): boolean {
+  return error instanceof RequestFailed && isBeyondOneKey(error.failure);
+}
+
+/** Returns the distinct keys of a unit. @throws {RequestFailed} if they are too many for a transaction */
+export function collectKeys(commands: readonly KeyCommand[], watched: readonly NamedKey[] = []): NamedKey[] {
+  const named = new Map(watched.map((key) => [idOf(key.key, key.database), key]));
+  for (const { keys, database } of commands) {
+    for (const key of keys) {
+      named.getOrInsert(idOf(key, database), { key, database });
+      if (named.size > LIMITS.transactionKeys) {
+        throw new RequestFailed(definiteFailure("too-large", TOO_MANY_KEYS));
+      }
+    }
+  }
+  return [...named.values()];
+}
+
+/**
+ * Runs commands that all use one key, as one atomic step. Returns their replies; null if the key has changed since
+ * `watched`.
+ */
+export async function runOnKey(
+  client: CommandClient,
+  key: Uint8Array,
+  calls: readonly Arguments[],
+  options: StepOptions = {},
+): Promise<readonly EncodedReply[] | null> {
+  const { watched, database = client.database } = options;
+  const needsLeader = watched !== undefined || database !== client.database ||
+    calls.some((words) => findDataCommand(words)!.isWrite);
+  if (needsLeader) return await change(client, key, calls, options);
+  return runHere(client, [[key, await readAs(client, key, (found) => found, calls)]], calls, options);
+}
+
+async function readTogether(
+  client: CommandClient,
+  commands: readonly KeyCommand[],
+  keys: readonly NamedKey[],
+  hold: MemoryReservation,
+  shortcut: Shortcut | undefined,
+): Promise<readonly RedisReply[] | null> {
+  const calls = commands.map(({ words }) => words);
+  const options = {
+    databases: commands.map(({ database }) => database),
+    hold,
+    mayEndEarly: shortcut !== undefined,
+  };
+  if (keys.length === 0) return await runHere(client, [], calls, options);
+  const parts = keys.map((key) => partOf(key, [], true));
+  const outcome = await transact(client, { kind: "transaction", parts, shortcut }, hold, calls);
+  if (!outcome.isCommitted) return null;
+  const found = keys.map(({ key, database }, at) =>
+    [key, countRead(client, outcome.parts[at]!), database] as const
+  );
+  return await runHere(client, found, calls, options);
+}
+
+async function runSteps(
+  client: CommandClient,
+  commands: readonly KeyCommand[],
+  keys: readonly NamedKey[],
+  hold: MemoryReservation,
+  shortcut: Shortcut | undefined,
+): Promise<readonly RedisReply[] | null> {
+  const plan = await planSteps(client, commands);
+  const stepsById = new Map(plan.steps.map((step) => [idOf(step.key, step.database), step]));
+  const steps = keys.map(({ key, database }) => stepsById.get(idOf(key, database)));
+  const parts = keys.map((key, at) => {
+    const fragments = steps[at]?.fragments ?? [];
+    if (!fragments.some(({ of }) => of.command.isWrite)) return partOf(key, [], fragments.length > 0);
+    const step = encodeStep(client, fragments.map(({ words }) => words), true, firstReadBytes(keys.length));
+    // A shortcut must not keep its other keys waiting for the permit for long work.
+    if (shortcut === undefined) step.client = clientNumberOf(client);
+    return partOf(key, [step], false);
+  });
+  const calls = commands.map(({ words }) => words);
+  const outcome = await transact(client, { kind: "transaction", parts, shortcut }, hold, calls);
+  if (!outcome.isCommitted) return null;
+  for (const [at, step] of steps.entries()) {
+    if (step === undefined) continue;
+    const result = outcome.parts[at]!;
+    const [answer] = result.answers;
+    if (answer) decodeReplies(answer).forEach((reply, index) => step.fragments[index]!.reply = reply);
+    else await answerReads(client, step, countRead(client, result), hold);
+  }
+  return commands.map((command) => joinReplies(plan.fragments.get(command)!));
+}
+
+/** Runs the commands on a key that a committed transaction has only read. A failure concerns only its own command. */
+async function answerReads(
+  client: CommandClient,
+  { key, fragments }: KeyStep,
+  found: FoundValue | null,
+  hold: MemoryReservation,
+): Promise<void> {
+  for (const [index, fragment] of fragments.entries()) {
+    const paidBytes = index === fragments.length - 1 ? found?.value.length ?? 0 : 0;
+    try {
+      fragment.reply = (await runHere(client, [[key, found]], [fragment.words], { hold }, paidBytes))[0]!;
+    } catch (error) {
+      if (!(error instanceof RequestFailed)) throw error;
+      fragment.reply = error;
+    }
+  }
+}
+
+function partOf(
+  { key, database, watched }: NamedKey,
+  changes: TransactionPart["changes"],
+  showsValues: boolean,
+): TransactionPart {
+  return { key: storedKeyOf(key, database), checks: [], watched, changes, showsValues };
+}

@@ -1,0 +1,179 @@
+/**
+ * Runs the waiting commands of a connection as one transaction, a group, where that is faster than one by one.
+ *
+ * Their callers have not asked for a transaction, and must not notice one. So a group is only a shortcut: if it fails
+ * definitely, its commands wait again. Those of the key that caused the failure then run alone. If no key
+ * did, the next groups are smaller. Only a commit that is in doubt fails all commands of the group.
+ *
+ * A group holds its keys several times as long as a single command does. So groups of many connections on one hot key
+ * would be slower than their single commands, which the key's leader can batch. The port therefore remembers the keys
+ * at which groups have met other calls, and keeps them out of small groups for a while.
+ */
+
+import { clientKeyOf, storedKeyOf } from "../../../actors/dynamo/object/stored_key.ts";
+import type { Shortcut } from "../../../actors/dynamo/transaction/transaction.ts";
+import { checkAccess } from "../../../actors/kv/call_checks.ts";
+import { decodeLatin1, equalBytes } from "../../../storage/util/bytes.ts";
+import { LIMITS } from "../../../storage/util/limits.ts";
+import type { CommandCall } from "../client/resp_command.ts";
+import { inSlice } from "../client/scheduling.ts";
+import type { RedisReply } from "../datatypes/reply.ts";
+import { runAtomically } from "../keys/atomic_run.ts";
+import { isDivisible } from "../keys/plan.ts";
+import { RequestFailed } from "../keys/store.ts";
+import type { ReadingClient } from "./shared_step.ts";
+
+/** How long a turn takes, roughly in round trips. A sync counts as one. */
+const COST = { read: 1, write: 3, readGroup: 2, writeGroup: 6 };
+/** The total size of a group's commands. */
+const MAX_BYTES = 1024 * 1024;
+/** How often a connection asks whether an upgrade has ended. */
+const KNOCK_MS = 100;
+/** How long a key counts as busy. */
+const BUSY_MS = 5_000;
+/** A group that saves this many turns includes busy keys, because it holds them only once for so many commands. */
+const LARGE_TURNS = 128;
+/**
+ * After a failure that no key has caused, the next group has at most this fraction of its size. Each turn that follows
+ * doubles that limit.
+ */
+const SHRINK = 1 / 4;
+
+export interface GroupMember {
+  /** Null for work that is not a single command, such as EXEC. */
+  readonly call: CommandCall | null;
+  readonly sizeBytes: number;
+  /** Whether the command's key has made a group fail. */
+  isAlone: boolean;
+}
+
+export class Grouping {
+  #maxKeys: number = LIMITS.transactionKeys;
+  #isUpgrading = true;
+  #knockAt = -Infinity;
+
+  constructor(readonly client: ReadingClient) {}
+
+  hasPeers(): boolean {
+    return this.client.server.options.ring().members.length > 1;
+  }
+
+  /** Whether a rolling upgrade holds back the transactions that write. */
+  get isUpgrading(): boolean {
+    const { options: { transactionGate }, environment: { clock } } = this.client.server;
+    if (this.#isUpgrading && clock.now() >= this.#knockAt) {
+      this.#isUpgrading = (transactionGate?.knock() ?? null) !== null;
+      this.#knockAt = clock.now() + KNOCK_MS;
+    }
+    return this.#isUpgrading;
+  }
+
+  /** Returns how many of the first waiting commands should form a group; 0 if none. */
+  count<Member extends GroupMember>(
+    waiting: readonly Member[],
+    isExcluded: (member: Member) => boolean,
+  ): number {
+    if (waiting.length < 2 || !this.hasPeers() || this.client.isClosed) return 0;
+    const { busyKeys, environment: { clock } } = this.client.server;
+    const mayWrite = !this.isUpgrading;
+    const busySince = clock.now() - BUSY_MS;
+    const isBusy = (key: Uint8Array): boolean => (busyKeys.get(decodeLatin1(key)) ?? -Infinity) > busySince;
+    const tally = new Tally();
+    /** The result if the group must end before the first busy key. */
+    let calmCount: number | undefined;
+    for (const member of waiting) {
+      const { call, sizeBytes } = member;
+      if (!this.#mayJoin(member) || isExcluded(member) || (call!.command.isWrite && !mayWrite)) break;
+      if (tally.keyCount + call!.keys.length > this.#maxKeys || tally.sizeBytes + sizeBytes > MAX_BYTES) {
+        break;
+      }
+      if (calmCount === undefined && call!.keys.some(isBusy)) calmCount = tally.worthCount;
+      tally.add(call!, sizeBytes);
+    }
+    return tally.turnCount >= LARGE_TURNS ? tally.worthCount : calmCount ?? tally.worthCount;
+  }
+
+  #mayJoin({ call, isAlone }: GroupMember): boolean {
+    if (call === null || isAlone || !call.command.isData || !isDivisible(call)) return false;
+    const { command: { isWrite, isScript }, keys } = call;
+    const { user, database } = this.client;
+    if (isScript && !isWrite) return false;
+    return keys.every((key) =>
+      checkAccess(user, isWrite ? "write" : "read", storedKeyOf(key, database)) === null
+    );
+  }
+
+  /** Called when a turn that was no group has ended. */
+  onSingleTurn(): void {
+    this.#limit(2 * this.#maxKeys);
+  }
+
+  /** Returns the replies to the first commands. The others have had no effect. */
+  async run(members: readonly GroupMember[]): Promise<readonly RedisReply[]> {
+    const { client, client: { database, server } } = this;
+    const calls = members.map(({ call }) => call!);
+    const commands = calls.map(({ command, words, keys }) => ({ command, words, keys, database }));
+    let hasCulprit = false;
+    const shortcut: Shortcut = {
+      onBusyKey: (key) => server.busyKeys.set(decodeLatin1(clientKeyOf(key)), server.environment.clock.now()),
+      onFailedKey(stored, { code }) {
+        const key = clientKeyOf(stored);
+        const own = members.filter(({ call }) => call!.keys.some((other) => equalBytes(other, key)));
+        // Several commands that are too much for one step should be in smaller groups, and not each alone.
+        if (code === "too-much-work" && own.length > 1) return;
+        for (const member of own) member.isAlone = true;
+        hasCulprit = true;
+      },
+    };
+    try {
+      const replies = await client.whenRead(() =>
+        inSlice(client, () => runAtomically(client, commands, { shortcut }))
+      );
+      this.#limit(2 * (replies!.length < calls.length ? replies!.length : this.#maxKeys));
+      return replies!;
+    } catch (error) {
+      if (!(error instanceof RequestFailed) || !error.failure.definite) throw error;
+      if (!hasCulprit) this.#limit(SHRINK * calls.length);
+      return [];
+    }
+  }
+
+  #limit(keyCount: number): void {
+    this.#maxKeys = Math.min(LIMITS.transactionKeys, Math.max(1, Math.floor(keyCount)));
+  }
+}
+
+/** Adds up what consecutive commands would cost one by one. Those on one key would share a turn. */
+class Tally {
+  keyCount = 0;
+  sizeBytes = 0;
+  turnCount = 0;
+  #count = 0;
+  #cost = 0;
+  #hasWrite = false;
+  #turnCost = 0;
+  #turnKey: Uint8Array | null = null;
+
+  add({ command: { isWrite }, keys }: CommandCall, sizeBytes: number): void {
+    const isOnOneKey = keys.length === 1;
+    if (!isOnOneKey || this.#turnKey === null || !equalBytes(this.#turnKey, keys[0]!)) {
+      this.turnCount++;
+      this.#cost += this.#turnCost;
+      this.#turnCost = 0;
+    }
+    this.#turnKey = isOnOneKey ? keys[0]! : null;
+    const [read, write] = isOnOneKey ? [COST.read, COST.write] : [COST.readGroup, COST.writeGroup];
+    this.#turnCost = Math.max(this.#turnCost, isWrite ? write : read);
+    this.#hasWrite ||= isWrite === true;
+    this.#count++;
+    this.keyCount += keys.length;
+    this.sizeBytes += sizeBytes;
+  }
+
+  /** The number of commands, if a group of them is faster; otherwise 0. */
+  get worthCount(): number {
+    return this.#cost + this.#turnCost > (this.#hasWrite ? COST.writeGroup : COST.readGroup)
+      ? this.#count
+      : 0;
+  }
+}
