@@ -1,6 +1,6 @@
 import { type Incompatibility, MAX_INCOMPATIBILITIES } from "../messages/overview.ts";
 
-/** Counts the Redis commands that a node has refused, and the multi-key writes and transactions that it has run. */
+/** Counts the Redis commands that a node has refused, and those that it has run without isolation. */
 export class Incompatibilities {
   readonly #counts = new Map<Incompatibility["reason"], Map<string, number>>();
 

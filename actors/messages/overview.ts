@@ -34,7 +34,7 @@ const INCOMPATIBILITY_REASONS = [
   "not-isolated",
 ] as const;
 
-/** A possible Redis compatibility issue: a rejected command, or a multi-key write or transaction. */
+/** A possible Redis compatibility issue: a rejected command, or one that ran without isolation. */
 export type Incompatibility = {
   /** Why the command was refused. `not-isolated` is the exception: such a write or transaction was run, not refused. */
   readonly reason: "unsupported" | "several-keys" | "script-command" | "forbidden" | "not-isolated";

@@ -133,7 +133,7 @@ export function nodeMetrics(status: NodeStatus): Metrics {
     ],
     denamo_redis_multi_key_transactions_total: [
       "counter",
-      "Multi-key Redis writes and transactions, which have no isolation across keys.",
+      "Redis commands and transactions that ran key by key, without isolation.",
       labelled(["commands"], notIsolated.map(({ command, count }) => [command, count])),
     ],
     denamo_members: ["gauge", "Members of the cluster.", status.members],

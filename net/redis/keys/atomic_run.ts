@@ -21,7 +21,7 @@ import { definiteFailure } from "../../../actors/messages/coordinator_protocol.t
 import type { MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CommandClient } from "../client/command_client.ts";
-import { clientNumberOf } from "../client/scheduling.ts";
+import { clientNumberOf, forEachInSlices } from "../client/scheduling.ts";
 import type { Arguments } from "../datatypes/arguments.ts";
 import { type FoundValue, idOf, TOO_MANY_KEYS } from "../datatypes/key_space.ts";
 import type { EncodedReply, RedisReply } from "../datatypes/reply.ts";
@@ -46,7 +46,7 @@ export interface UnitOptions {
   readonly watched?: readonly NamedKey[];
   /**
    * Set if the commands need not be atomic, and only want to save time. They must all be divisible, and none may be a
-   * read-only script. If they only read, the last ones may be left without a reply.
+   * read-only script. If they use only one key, the last ones may be left without a reply.
    */
   readonly shortcut?: Shortcut;
   /** Takes the messages of scripts after the commit. By default they are published at once. */
@@ -59,7 +59,7 @@ export async function runAtomically(
   commands: readonly KeyCommand[],
   { watched = [], shortcut, onMessages }: UnitOptions = {},
 ): Promise<readonly RedisReply[] | null> {
-  const keys = collectKeys(commands, watched);
+  const keys = await collectKeys(client, commands, watched);
   const hold = client.reservationOf(keys[0]?.key);
   const areDivisible = commands.every(isDivisible);
   try {
@@ -68,8 +68,9 @@ export async function runAtomically(
       const options = { database, watched, mayEndEarly: shortcut !== undefined };
       return await runOnKey(client, key, commands.map(({ words }) => words), options);
     }
-    if (commands.every(({ command }) => !command.isWrite && !command.isScript)) {
-      return await readTogether(client, commands, keys, hold, shortcut);
+    // A shortcut runs each read on its own, so that no step is long, and no error affects another command.
+    if (shortcut === undefined && commands.every(({ command }) => !command.isWrite && !command.isScript)) {
+      return await readTogether(client, commands, keys, hold);
     }
     // The script of a key that is only read would run after the commit, which is too late to ask for other keys.
     if (areDivisible && commands.every(({ command }) => command.isWrite || !command.isScript)) {
@@ -86,16 +87,19 @@ export function needsTransaction(error: unknown): boolean {
 }
 
 /** Returns the distinct keys of a unit. @throws {RequestFailed} if they are too many for a transaction */
-export function collectKeys(commands: readonly KeyCommand[], watched: readonly NamedKey[] = []): NamedKey[] {
+export async function collectKeys(
+  client: CommandClient,
+  commands: readonly KeyCommand[],
+  watched: readonly NamedKey[] = [],
+): Promise<NamedKey[]> {
   const named = new Map(watched.map((key) => [idOf(key.key, key.database), key]));
-  for (const { keys, database } of commands) {
-    for (const key of keys) {
-      named.getOrInsert(idOf(key, database), { key, database });
-      if (named.size > LIMITS.transactionKeys) {
-        throw new RequestFailed(definiteFailure("too-large", TOO_MANY_KEYS));
-      }
+  const all = commands.flatMap(({ keys, database }) => keys.map((key) => ({ key, database })));
+  await forEachInSlices(client, all, (own) => {
+    named.getOrInsert(idOf(own.key, own.database), own);
+    if (named.size > LIMITS.transactionKeys) {
+      throw new RequestFailed(definiteFailure("too-large", TOO_MANY_KEYS));
     }
-  }
+  });
   return [...named.values()];
 }
 
@@ -121,17 +125,12 @@ async function readTogether(
   commands: readonly KeyCommand[],
   keys: readonly NamedKey[],
   hold: MemoryReservation,
-  shortcut: Shortcut | undefined,
 ): Promise<readonly RedisReply[] | null> {
   const calls = commands.map(({ words }) => words);
-  const options = {
-    databases: commands.map(({ database }) => database),
-    hold,
-    mayEndEarly: shortcut !== undefined,
-  };
+  const options = { databases: commands.map(({ database }) => database), hold };
   if (keys.length === 0) return await runHere(client, [], calls, options);
   const parts = keys.map((key) => partOf(key, [], true));
-  const outcome = await transact(client, { kind: "transaction", parts, shortcut }, hold, calls);
+  const outcome = await transact(client, { kind: "transaction", parts }, hold, calls);
   if (!outcome.isCommitted) return null;
   const found = keys.map(({ key, database }, at) =>
     [key, countRead(client, outcome.parts[at]!), database] as const

@@ -68,7 +68,7 @@ async function readEach(client: CommandClient, { words, keys }: KeyCommand): Pro
 async function writeInTurn(client: CommandClient, command: KeyCommand): Promise<RedisReply> {
   const { server: { kv, environment: { clock, random } }, user } = client;
   const hold = client.reservationOf(command.keys[0]);
-  const named = collectKeys([command]).map(({ key, database }) => storedKeyOf(key, database));
+  const named = (await collectKeys(client, [command])).map(({ key, database }) => storedKeyOf(key, database));
   const keys = command.command.destination === 0 ? named : named.toReversed();
   const read = (key: Uint8Array) => readUnsealed(kv, user, key, client, hold);
   const { sizeBytes } = hold;

@@ -42,7 +42,7 @@ export interface NamedKey {
 /** What one command does to one key. */
 export interface Fragment {
   readonly of: KeyCommand;
-  readonly words: Arguments;
+  words: Arguments;
   reply?: RedisReply;
 }
 
@@ -111,8 +111,13 @@ export async function planSteps(client: CommandClient, commands: readonly KeyCom
       };
       const id = idOf(key, database);
       const step = steps.get(id) ?? { key, database, fragments: [] };
-      own.push(fragment);
-      step.fragments.push(fragment);
+      // If MSET or DEL names a key again, only the last time counts.
+      if (of.command.isWrite && step.fragments.at(-1)?.of === of) {
+        step.fragments.at(-1)!.words = fragment.words;
+      } else {
+        own.push(fragment);
+        step.fragments.push(fragment);
+      }
       // Reinsert the step, so that the map stays ordered by each step's last command.
       steps.delete(id);
       steps.set(id, step);

@@ -36,7 +36,8 @@ async function send(client: RedisClient, commands: readonly string[]): Promise<v
   for (const command of commands) await client.write(encodeCommand(command.split(" ")));
 }
 
-const KEYS = Array.from({ length: 700 }, (_, index) => `k${index}`);
+/** Too many keys for one transaction. */
+const KEYS = Array.from({ length: 1_100 }, (_, index) => `k${index}`);
 
 const LOADS = {
   KEYS: ["KEYS *rare*"],
@@ -46,7 +47,7 @@ const LOADS = {
   "KEYS with commands behind it": ["KEYS *", "DBSIZE", "PING"],
   "a transaction with DBSIZE": ["MULTI", "DBSIZE", "EXEC"],
   "a transaction of SCANs": ["MULTI", ...Array(PAGES).fill("SCAN 0 MATCH *rare* COUNT 1000000"), "EXEC"],
-  "a transaction of reads": ["MULTI", ...KEYS.slice(0, PAGES).map((key) => `GET ${key}`), "EXEC"],
+  "a transaction of reads": ["MULTI", ...KEYS.map((key) => `GET ${key}`), "EXEC"],
   MGET: [`MGET ${KEYS.join(" ")}`],
   EXISTS: [`EXISTS ${KEYS.join(" ")}`],
   SUNION: [`SUNION ${KEYS.join(" ")}`],

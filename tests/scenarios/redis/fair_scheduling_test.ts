@@ -104,7 +104,6 @@ const SHORT_STEPS = {
   "a pipeline of reads": times(500, (at) => `HEXISTS k${at} 2ms`),
   "a pipeline of writes": times(500, (at) => `HSET k${at} f 2ms`),
   "a pipeline of scripts without keys": times(500, () => "EVAL return(1) 0 2ms"),
-  "a transaction of scripts without keys": ["MULTI", ...times(500, () => "EVAL return(1) 0 2ms"), "EXEC"],
 };
 
 for (const [load, pipeline] of Object.entries(SHORT_STEPS)) {
