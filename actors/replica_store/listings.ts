@@ -11,10 +11,11 @@ import { filledUp } from "../../storage/keys/neighbours.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import { isDeleted } from "../dynamo/object/pruning.ts";
-import { isLoneTombstone } from "../dynamo/object/outline.ts";
+import { isLoneTombstone, readEncodedSize } from "../dynamo/object/outline.ts";
 import { SLICE_KEYS, STORE_PAGE_BYTES } from "../messages/listing_protocol.ts";
 import { NO_LISTING, type StoreListing, type StoreListRequest } from "../messages/tree_protocol.ts";
 import { needsWhole, readHead, readWhole, scanHeads, type Scanned } from "./heads.ts";
+import { RecentSearches } from "./recent_searches.ts";
 import type { Records } from "./records.ts";
 import type { Trees } from "./trees.ts";
 
@@ -30,16 +31,23 @@ export interface PartitionQuery extends Omit<StoreListRequest, "shows"> {
   readonly maxTombstones?: number;
 }
 
+/** A page of one partition. */
+export interface PartitionPage extends StoreListing {
+  /** The size of the whole record of each key. */
+  readonly recordBytes?: readonly number[];
+}
+
 export class Listings {
   /** Key ranges known to hold only deleted keys. Every write of a live object must call `revive` for its key. */
   readonly deleted = new DeadRanges();
+  readonly recentSearches = new RecentSearches();
   /** How many records all listings have scanned so far, including tombstones. */
   scannedRecords = 0;
 
   constructor(readonly records: Records, readonly trees: Pick<Trees, "root" | "markDirty">) {}
 
   /** Returns a page, or a refusal if a record of the range is damaged or cannot be read. */
-  list(request: PartitionQuery): StoreListing {
+  list(request: PartitionQuery): PartitionPage {
     const { records } = this;
     if (records.isClosed) return NO_LISTING;
     try {
@@ -65,6 +73,7 @@ type PageEnd =
 /** Builds a page, the answer to one request, from one or more scans of the engine. */
 class PageBuilder {
   readonly #keys: StoreListing["keys"][number][] = [];
+  readonly #recordBytes: number[] = [];
   readonly #upTo: Cut;
   readonly #maxBytes: number;
   readonly #headsOnly: boolean;
@@ -86,7 +95,7 @@ class PageBuilder {
     if (this.#cursor !== null && !withDeleted) this.#run.resumeAt(this.#cursor);
   }
 
-  build(): StoreListing {
+  build(): PartitionPage {
     // Keep the first scan short: it may only find the start of a known run of tombstones, which is then skipped.
     let maxEntries = LONG_RUN;
     while (true) {
@@ -146,6 +155,7 @@ class PageBuilder {
       if (this.#readBytes > this.#maxBytes) return { kind: "no-memory", sizeBytes };
       const hash = encodeHash(objectHash(key, found.read));
       this.#keys.push(this.#showsObject(entry) ? { key, hash, object: found.encoded } : { key, hash });
+      this.#recordBytes.push(readEncodedSize(found.read));
     }
     this.#cursor = key;
     return "go-on";
@@ -156,7 +166,7 @@ class PageBuilder {
     return shows === "small" ? record.length < HEAD_BYTES : shows !== "hashes";
   }
 
-  #answer(end: PageEnd): StoreListing {
+  #answer(end: PageEnd): PartitionPage {
     switch (end.kind) {
       case "end-of-range":
         return this.#page(null);
@@ -178,12 +188,12 @@ class PageBuilder {
     }
   }
 
-  #page(next: Cut): StoreListing {
+  #page(next: Cut): PartitionPage {
     const hasSkipped = this.#skippedTombstones > 0;
     // Include the hash tree's root. If the replicas' roots are equal, the key lister knows that they skipped the same
     // tombstones.
     const root = hasSkipped ? this.listings.trees.root(this.request.partition) : null;
-    return { ok: true, keys: this.#keys, next, hasSkipped, root };
+    return { ok: true, keys: this.#keys, next, hasSkipped, root, recordBytes: this.#recordBytes };
   }
 
   /** Throws if the engine finds damage. */

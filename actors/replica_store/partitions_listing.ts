@@ -10,7 +10,8 @@
  * spread by hash, so a page of L keys from P partitions scans about L × ln P records, and holds at most two pages.
  *
  * Most of those records do not end up in the page. So the search reads only their heads, and the large values of the
- * remaining keys are read at the end.
+ * remaining keys are read at the end. If these fill the page early, the following pages continue with the rest of the
+ * keys (`recent_searches.ts`).
  */
 
 import { NOT_PREFETCHED } from "../../storage/engine/prefetch.ts";
@@ -21,17 +22,20 @@ import { compareBytes, equalBytes } from "../../storage/util/bytes.ts";
 import type { Cut } from "../dynamo/merkle/digest.ts";
 import { encodeHash, objectHash } from "../dynamo/object/hash.ts";
 import type { EncodedObject } from "../dynamo/object/ids.ts";
-import { STORE_PAGE_BYTES } from "../messages/listing_protocol.ts";
+import { LIST_PAGE_BYTES, STORE_PAGE_BYTES } from "../messages/listing_protocol.ts";
 import type { PartitionsPage, PartitionsRequest, StoreListing } from "../messages/tree_protocol.ts";
-import type { Listings, PartitionQuery } from "./listings.ts";
+import type { Listings, PartitionPage, PartitionQuery } from "./listings.ts";
 import type { Partitions } from "./partitions.ts";
+import { isBeyond, type RecentSearch, type SearchedKey, type SearchedRange } from "./recent_searches.ts";
 
 /** A slice ends after this much work, which takes a few milliseconds. Scanning a record is one unit of work. */
 export const SLICE_WORK = 512;
 /** The work of finding the start of the range in one partition. */
-const SEEK_WORK = 4;
+export const SEEK_WORK = 4;
+/** The work of finding that a partition has not changed since a recent search. */
+const CHECK_WORK = 0.25;
 /** A slice also ends after this time, because the work does not show how large the records are that an engine reads. */
-const SLICE_MS = 10;
+export const SLICE_MS = 10;
 /** A page that is not merged ends once it has scanned this many records, which are then mostly tombstones. */
 const CHAINED_RECORDS = 4_096;
 /**
@@ -43,7 +47,7 @@ const MERGED_RECORDS = 65_536;
 const PREFETCHED_PARTITIONS = 31;
 
 type Part = PartitionsPage["parts"][number];
-type FoundRecord = StoreListing["keys"][number] & { readonly partition: number };
+type FoundRecord = StoreListing["keys"][number] & SearchedKey;
 
 export class PartitionsListing {
   readonly #query: Omit<PartitionQuery, "partition">;
@@ -60,6 +64,12 @@ export class PartitionsListing {
   #first: FoundRecord[] = [];
   /** If the page is merged: `#first` has all keys of the visited partitions up to this one. Null: all of the range. */
   #next: Cut = null;
+  /** If the page is merged: the root that each partition had when it was visited, if the store knew it. */
+  readonly #roots = new Map<number, Uint8Array>();
+  readonly #range: SearchedRange;
+  /** A recent search of the range. Its keys stand in for those of the partitions in `#unchanged`. */
+  readonly #recent: RecentSearch | undefined;
+  readonly #unchanged = new Set<number>();
 
   constructor(
     readonly listings: Listings,
@@ -72,12 +82,19 @@ export class PartitionsListing {
     const upTo = request.fillsUpTo ? request.upTo && filledUp(request.upTo) : request.upTo;
     this.#query = { epoch, after, upTo, limit, shows, withDeleted, reverse, maxBytes };
     this.#confirms = new Set(request.confirms);
+    this.#range = { after, upTo, reverse, withDeleted };
+    this.#recent = request.isMerged ? listings.recentSearches.take(this.#range, limit) : undefined;
+    this.#next = this.#recent?.next ?? null;
   }
 
   /** An estimate of the work of the next slice. */
   get nextWork(): number {
     const { partitions, limit } = this.request;
-    return this.#visited > 0 ? SLICE_WORK : Math.min(SLICE_WORK, SEEK_WORK * partitions.length + limit);
+    if (this.#visited > 0) return SLICE_WORK;
+    const work = this.#recent === undefined
+      ? SEEK_WORK * partitions.length + limit
+      : CHECK_WORK * partitions.length;
+    return Math.min(SLICE_WORK, work);
   }
 
   /**
@@ -95,6 +112,12 @@ export class PartitionsListing {
         return null;
       }
       const partition = partitions[this.#visited]!;
+      if (isMerged && this.#isUnchanged(partition)) {
+        this.#unchanged.add(partition);
+        this.#visited++;
+        this.#sliceWork += CHECK_WORK;
+        continue;
+      }
       const scannedBefore = this.listings.scannedRecords;
       const page = this.#visit(partition);
       const scanned = this.listings.scannedRecords - scannedBefore;
@@ -102,8 +125,8 @@ export class PartitionsListing {
       this.#scannedRecords += scanned;
       this.#sliceWork += SEEK_WORK + scanned;
       if (page?.neededBytes !== undefined) return { parts: [], refused: [], neededBytes: page.neededBytes };
-      if (!page?.ok) this.#refused.push(partition);
-      else if (isMerged) this.#merge(partition, page);
+      if (!page?.ok) this.#refuse(partition);
+      else if (isMerged) this.#mergePartition(partition, page);
       else if (this.#append(partition, page) === "full") break;
     }
     if (isMerged) return this.#mergedPage();
@@ -111,8 +134,27 @@ export class PartitionsListing {
     return { parts: this.#chain.parts, refused: this.#refused, ...end !== undefined && { end } };
   }
 
+  /** Notes the root of a partition, and returns whether the recent search still holds for it. */
+  #isUnchanged(partition: number): boolean {
+    const { records, trees } = this.listings;
+    const root = trees.root(partition);
+    if (root === null) {
+      this.#roots.delete(partition);
+      return false;
+    }
+    this.#roots.set(partition, root);
+    const searchedRoot = this.#recent?.roots.get(partition);
+    if (searchedRoot === undefined || !equalBytes(searchedRoot, root)) return false;
+    return !records.isClosed && this.copies.mayList({ partition, epoch: this.request.epoch });
+  }
+
+  #refuse(partition: number): void {
+    this.#refused.push(partition);
+    this.#roots.delete(partition);
+  }
+
   /** Lists one partition. Returns null if this store's copy does not count. */
-  #visit(partition: number): StoreListing | null {
+  #visit(partition: number): PartitionPage | null {
     // Check in the same turn as the scan, because a copy can lose data, or become complete, between any two turns.
     if (!this.copies.mayList({ partition, epoch: this.request.epoch })) return null;
     try {
@@ -159,24 +201,46 @@ export class PartitionsListing {
   }
 
   /** Merges a partition into the first keys. The partition was searched only up to `#next`, so its end is not later. */
-  #merge(partition: number, { keys, next }: StoreListing): void {
+  #mergePartition(partition: number, { keys, next, recordBytes }: PartitionPage): void {
+    this.#merge(keys.map((found, at) => ({ ...found, partition, sizeBytes: recordBytes![at]! })), next);
+  }
+
+  /** Merges the recent search's keys of the unchanged partitions. They are then part of `#first` like any others. */
+  #mergeUnchanged(): void {
+    const { after, reverse } = this.#range;
+    const isWanted = ({ partition, key }: SearchedKey) =>
+      this.#unchanged.has(partition) && isBeyond(key, after, reverse) &&
+      (this.#next === null || !isBeyond(key, this.#next, reverse));
+    this.#merge(this.#recent?.keys.filter(isWanted) ?? [], null);
+    this.#unchanged.clear();
+  }
+
+  /** @param next the key up to which `keys` are complete; null if they are complete up to `#next` */
+  #merge(keys: readonly FoundRecord[], next: Cut): void {
     if (keys.length === 0 && next === null) return;
     const { limit, reverse } = this.request;
     const direction = reverse ? -1 : 1;
     const kept = this.#first.filter(({ key }) => next === null || direction * compareBytes(key, next) <= 0);
-    const all = kept.concat(keys.map((found) => ({ ...found, partition })));
+    const all = kept.concat(keys);
     all.sort((a, b) => direction * compareBytes(a.key, b.key));
     this.#first = all.slice(0, limit);
     this.#next = all.length > limit ? all[limit - 1]!.key : next ?? this.#next;
   }
 
-  /** Adds the objects that the search has not read. The page ends at the first key whose object cannot be sent. */
+  /**
+   * Adds the objects that the search has not read. The page ends at the first key whose object cannot be sent. Hashes
+   * end where their objects would fill a client's page, because the key lister has no use for later ones.
+   */
   #mergedPage(): PartitionsPage {
+    this.#mergeUnchanged();
     const { shows, maxBytes = Infinity } = this.request;
     const parts = new Map<number, Part & { readonly keys: Part["keys"][number][] }>();
     let next = this.#next;
     let sizeBytes = 0;
-    for (const [at, { partition, key, hash, object: small }] of this.#first.entries()) {
+    let coveredBytes = 0;
+    for (
+      const [at, { partition, key, hash, object: small, sizeBytes: recordBytes }] of this.#first.entries()
+    ) {
       const isShown = shows !== "hashes" && !this.#confirms.has(partition);
       const roomBytes = maxBytes - sizeBytes - key.length;
       const object = isShown ? small ?? this.#readObject(at, roomBytes) : null;
@@ -185,11 +249,19 @@ export class PartitionsListing {
       parts.set(partition, part);
       part.keys.push(isSent ? { key, hash, object } : { key, hash });
       sizeBytes += key.length + (isSent ? object.length : 0);
-      if ((isShown && !isSent) || sizeBytes >= STORE_PAGE_BYTES) {
+      coveredBytes += recordBytes;
+      if ((isShown && !isSent) || sizeBytes >= STORE_PAGE_BYTES || coveredBytes >= LIST_PAGE_BYTES) {
         next = key;
         break;
       }
     }
+    // Even a page that has room for all keys may be cut short by the page of another owner.
+    this.listings.recentSearches.keep({
+      ...this.#range,
+      keys: this.#first,
+      next: this.#next,
+      roots: this.#roots,
+    });
     return { parts: [...parts.values()], refused: this.#refused, ...next && { next } };
   }
 

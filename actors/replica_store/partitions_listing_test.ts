@@ -13,9 +13,16 @@ const TOMBSTONE = encodeObject(objectOf(null));
 
 /** A store in which the key with the number `n` is in the partition `n % count`, unless a test says otherwise. */
 class Stage extends CountedRecords {
-  readonly listings = new Listings(this.records, { root: () => null, markDirty: () => {} });
+  /** The number of writes to each partition, which stands in for its root. */
+  readonly #writes = new Map<number, number>();
+  readonly listings = new Listings(this.records, {
+    root: (partition) => !this.knowsRoots ? null : keyOf(this.#writes.get(partition) ?? 0),
+    markDirty: () => {},
+  });
   readonly incomplete = new Set<number>();
   slices = 0;
+  /** Without roots, no listing can use an earlier search. */
+  knowsRoots = true;
 
   constructor(readonly count: number) {
     super();
@@ -23,6 +30,7 @@ class Stage extends CountedRecords {
 
   put(n: number, record: Uint8Array, partition = n % this.count): void {
     void this.records.write([{ partition, key: keyOf(n), record }]);
+    this.#writes.set(partition, (this.#writes.get(partition) ?? 0) + 1);
   }
 
   page(more: Partial<PartitionsRequest> = {}, betweenSlices = () => {}): PartitionsPage {
@@ -100,6 +108,7 @@ Deno.test("16,384 partitions are searched in small slices, and each copy is chec
 
 Deno.test("behind many deleted keys, slices stay small, pages end early, and later listings jump over the keys", () => {
   const stage = new Stage(8);
+  stage.knowsRoots = false;
   for (let n = 0; n < 20_000; n++) stage.put(n, TOMBSTONE);
   stage.put(20_000, VALUE);
   let [maxReads, pages] = [0, 0];
@@ -127,4 +136,71 @@ Deno.test("a page that is not merged has one partition after the other, and name
     [[1, [1, 7], null], [4, [4, 10], keyOf(10)]],
   );
   assertEquals([refused, end], [[2], 5]);
+});
+
+const HUGE = encodeObject(objectOf({ sizeBytes: 300_000 }));
+
+for (const shows of ["objects", "hashes"] as const) {
+  Deno.test(`pages of a few large ${shows} share one search, and only changed partitions are searched again`, () => {
+    const stage = new Stage(64);
+    for (let n = 0; n < 40; n++) stage.put(n, HUGE);
+    let after = stage.page({ shows, limit: 250 }).next ?? null;
+    const { scannedRecords } = stage.listings;
+    stage.put(30, TOMBSTONE);
+    stage.put(40, HUGE);
+    const found: number[] = [];
+    while (after !== null) {
+      const page: PartitionsPage = stage.page({ shows, limit: 250, after });
+      assert(numbersOf(page).length <= 4);
+      found.push(...numbersOf(page));
+      after = page.next ?? null;
+    }
+    assertEquals(found.slice(-12), [28, 29, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40]);
+    assertEquals(stage.listings.scannedRecords - scannedRecords, 2);
+  });
+}
+
+Deno.test("a remembered search does not stand in for a copy that has become incomplete", () => {
+  const stage = new Stage(8);
+  for (let n = 0; n < 8; n++) stage.put(n, HUGE);
+  const after = stage.page().next!;
+  stage.incomplete.add(2);
+  const page = stage.page({ after });
+  assertEquals([numbersOf(page), page.refused], [[3, 4], [2]]);
+  stage.incomplete.clear();
+  assertEquals(numbersOf(stage.page({ after })), [2, 3]);
+});
+
+Deno.test("every merged page is current and complete up to its end, whichever searches and writes came before", async () => {
+  const n = fc.nat(24);
+  const step = fc.record({
+    write: fc.option(fc.record({ n, isDeleted: fc.boolean() }), { freq: 2 }),
+    start: fc.option(n),
+    end: fc.constantFrom(null, null, 12),
+    limit: fc.constantFrom(2, 3, 250),
+    reverse: fc.boolean(),
+  });
+  await fc.assert(fc.property(fc.array(step, { size: "medium" }), (steps) => {
+    const stage = new Stage(5);
+    const live = new Set(Array.from({ length: 12 }, (_, at) => 2 * at));
+    for (const n of live) stage.put(n, LARGE);
+    for (const { write, start, end, limit, reverse } of steps) {
+      if (write !== null) {
+        stage.put(write.n, write.isDeleted ? TOMBSTONE : LARGE);
+        if (write.isDeleted) live.delete(write.n);
+        else live.add(write.n);
+      }
+      const sign = reverse ? -1 : 1;
+      const [after, upTo] = [start === null ? null : keyOf(start), end === null ? null : keyOf(end)];
+      const page = stage.page({ after, upTo, limit, reverse, maxBytes: 15_000 });
+      const last = page.next === undefined ? end : numberOf(page.next);
+      assert(
+        page.next === undefined || start === null || sign * last! > sign * start,
+        "the page has not advanced",
+      );
+      const isInPage = (n: number) =>
+        (start === null || sign * n > sign * start) && (last === null || sign * n <= sign * last);
+      assertEquals(numbersOf(page), [...live].filter(isInPage).sort((a, b) => a - b));
+    }
+  }));
 });

@@ -40,6 +40,15 @@ export function makeOutline(head: Uint8Array): EncodedObject | null {
   return at < head.length ? null : concatBytes(...parts);
 }
 
+/** Returns the size of an encoded object, given first bytes that are enough for its outline. */
+export function readEncodedSize(head: Uint8Array): number {
+  let at = siblingsAt(head);
+  for (let siblings = u32At(head, at - 4); siblings > 0; siblings--) {
+    at = valueAt(head, at + SIBLING_BYTES, head[at + FLAGS_AT]!) + u32At(head, at + LENGTH_AT);
+  }
+  return at;
+}
+
 /** Whether a record is an object whose only sibling is a tombstone. This is much faster than decoding it. */
 export function isLoneTombstone(record: EncodedObject): boolean {
   const at = siblingsAt(record);
