@@ -11,6 +11,8 @@
  * The Redis port asks for strict listings, which must agree with linearizable reads. They ask a majority of the owners,
  * whatever R is, and each key on which the owners disagree is then resolved by a linearizable read (`keepWinners`).
  *
+ * The key lister also counts keys, for DBSIZE and INFO (`key_counter.ts`).
+ *
  * A key that a transaction holds is read on its own, when that transaction has ended (`held_entries.ts`).
  *
  * Listings must not hold up other requests, however many clients list. So only a few are in flight, they ask the stores
@@ -26,6 +28,7 @@ import { type BugCounter, reportBug } from "../calls/bugs.ts";
 import type { NodeActor, NodeContext } from "../messages/directory.ts";
 import { LIST_RETRY_FOR_MS } from "../calls/timeouts.ts";
 import { isLarge, overMaxBytes, withHeadroom } from "../calls/large_calls.ts";
+import type { Clock } from "../../storage/env/environment.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { partitionOf } from "../dynamo/ring/ring.ts";
 import { hasHashTag } from "../dynamo/ring/slots.ts";
@@ -49,6 +52,9 @@ import {
   type StoredName,
 } from "./key_pages.ts";
 import {
+  type CountRequest,
+  type DatabaseEstimate,
+  type KeyCount,
   type KeyListerProtocol,
   type KeysPage,
   type ListCall,
@@ -61,11 +67,14 @@ import {
   STORE_PAGE_BYTES,
 } from "../messages/listing_protocol.ts";
 import { type KeyRange, listRanges, rangeAt, rangesAfter } from "./range.ts";
-import { RangeReader, type RangeReaderOptions } from "./range_reader.ts";
+import { RangeReader } from "./range_reader.ts";
 import { readHeldKeys } from "./held_entries.ts";
-import type { ReadTask } from "./owner_poll.ts";
+import { type CountingPermit, KeyCounter, type KeyCounterOptions } from "./key_counter.ts";
+import type { PollTools } from "./owner_poll.ts";
+import type { ReadTask } from "./page_poll.ts";
+import { PendingRequests } from "./pending_requests.ts";
 
-export interface KeyListerOptions extends RangeReaderOptions {
+export interface KeyListerOptions extends KeyCounterOptions, Pick<PollTools, "peers" | "r"> {
   /** Counts the calls that fail because of a bug. */
   readonly metrics?: BugCounter;
 }
@@ -88,7 +97,9 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
     reentrant: true,
     start(context) {
       const { clock } = context.environment;
-      const lister = new KeyLister(options, context);
+      const tools = { context, peers: options.peers, r: options.r, pendingRequests: new PendingRequests() };
+      const lister = new KeyLister(options, context, new RangeReader(options, tools));
+      const counter = new KeyCounter(options, tools);
       const laneOf = (maxInFlight: number): Lane => ({
         requests: new Semaphore(maxInFlight),
         reads: new Slices(clock, SLICE_KEYS),
@@ -99,13 +110,16 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
         short: laneOf(8),
         long: laneOf(4),
         large: laneOf(LIMITS.largeReadBytes),
+        counts: laneOf(4),
+        estimates: laneOf(1),
       };
+      const estimate = sharingEstimates(counter, lanes.estimates, clock);
       // A listing only reads, so an exception cannot have corrupted any state. Report the bug and fail only this call.
       const onBug = (error: unknown) => reportBug(error, context.log, options.metrics);
       const serve = async (
         { origin, correlationId }: ListingCall<unknown>,
         { lane, weight, lastStart }: { lane: Lane; weight: number; lastStart: number },
-        read: () => Promise<KeysPage | ListPage | Failure>,
+        read: () => Promise<KeysPage | ListPage | KeyCount | Failure>,
       ) => {
         const begin = async () => clock.now() > lastStart ? TOO_MANY : await read().catch(onBug);
         const outcome = lane.requests.waiting < MAX_WAITING
@@ -128,7 +142,17 @@ export function keyLister(options: KeyListerOptions): NodeActor<KeyListerProtoco
           const [lane, weight] = isLarge(call.maxBytes) ? [lanes.large, call.maxBytes] : [usual, 1];
           return serve(call, { lane, weight, lastStart: call.deadline }, () => lister.list(call, lane));
         },
-        peerLost: ({ node }) => lister.reader.pendingRequests.onPeerLost(node),
+        count(call) {
+          const deadline = clock.now() + call.request.timeoutMs;
+          const place = { lane: lanes.counts, weight: 1, lastStart: deadline + LIST_RETRY_FOR_MS };
+          return serve(call, place, () => counter.count(call.request, permitIn(lanes.counts, deadline)));
+        },
+        estimate: ({ share }) =>
+          estimate(share).catch((error) => {
+            onBug(error);
+            return null;
+          }),
+        peerLost: ({ node }) => tools.pendingRequests.onPeerLost(node),
       };
     },
   };
@@ -148,15 +172,39 @@ interface ListingPermit {
   readonly deadline: number;
 }
 
+function permitIn({ requests, reads }: Lane, deadline: number): CountingPermit {
+  return { reads, deadline, isAwaited: () => requests.waiting > 0 };
+}
+
+/**
+ * Clients send INFO whenever they connect, so all that ask during one estimate share the next one. They cannot share
+ * the running estimate, which may have missed their latest writes.
+ */
+function sharingEstimates(
+  counter: KeyCounter,
+  lane: Lane,
+  clock: Pick<Clock, "now">,
+): (share: CountRequest["share"]) => Promise<DatabaseEstimate[] | null> {
+  const queued = new Map<CountRequest["share"], Promise<DatabaseEstimate[] | null>>();
+  const begin = (share: CountRequest["share"]) => {
+    queued.delete(share);
+    return counter.estimate(share, permitIn(lane, clock.now() + LIMITS.defaultDeadlineMs));
+  };
+  // `begin` must not run before the promise is in the map, even if the lane is free.
+  const enqueue = (share: CountRequest["share"]) =>
+    Promise.resolve().then(() => lane.requests.run(() => begin(share)));
+  return (share) => queued.getOrInsertComputed(share, enqueue);
+}
+
 /** Entries of `list`. If they are empty only because the owners did not send a large value, `unsent` is its key. */
 type EntryBatch = KeyBatch<FoundKey> & { readonly unsent?: Uint8Array };
 
 class KeyLister {
-  readonly reader: RangeReader;
-
-  constructor(readonly options: KeyListerOptions, readonly context: NodeContext<KeyListerProtocol>) {
-    this.reader = new RangeReader(options, context);
-  }
+  constructor(
+    readonly options: KeyListerOptions,
+    readonly context: NodeContext<KeyListerProtocol>,
+    readonly reader: RangeReader,
+  ) {}
 
   async list({ request, deadline, maxBytes }: ListCall, { reads }: Lane): Promise<ListPage | Failure> {
     const [start, end] = this.#partitionsOf(request.prefix);

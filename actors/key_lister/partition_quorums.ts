@@ -1,5 +1,6 @@
-/** The decisions of one pass of a listing (`owner_poll.ts`): which owners to ask, and which of their answers count. */
+/** The decisions of a poll (`owner_poll.ts`): which owners to ask, and which of their answers count. */
 
+import type { PeerView } from "../calls/peer_view.ts";
 import { majorityOf } from "../dynamo/atomic/reading.ts";
 import type { NodeId } from "../dynamo/object/ids.ts";
 import { type Member, preferenceList, type Ring } from "../dynamo/ring/ring.ts";
@@ -7,13 +8,19 @@ import type { ListConsistency } from "../messages/listing_protocol.ts";
 import type { PartitionsPage } from "../messages/tree_protocol.ts";
 import { earliest, type OwnerPage } from "./key_pages.ts";
 
+/** An owner's reply to a request for several partitions. */
+export interface OwnerAnswer {
+  /** The partitions for which the reply does not count. */
+  readonly refused: readonly number[];
+}
+
 /** The progress of one partition towards its quorum. */
-export interface PartitionQuorum {
+export interface PartitionQuorum<Answer = OwnerAnswer> {
   readonly partition: number;
   /** The owners, in the order in which they are asked. */
   readonly owners: readonly NodeId[];
   readonly needed: number;
-  readonly answers: PartitionsPage[];
+  readonly answers: Answer[];
   asked: number;
   /** How many of the requests have been answered or have failed. */
   ended: number;
@@ -34,19 +41,18 @@ export interface PolledPages {
 
 const EMPTY_PAGE: OwnerPage = { keys: [], next: null, hasSkipped: false, root: null };
 
-/** Begins a quorum for each partition. `rank` sorts owners in the order in which to ask them. */
-export function quorumsOf(
+/** Begins a quorum for each partition. `peers` sorts the owners in the order in which to ask them. */
+export function quorumsOf<Answer>(
   ring: Ring,
   partitions: readonly number[],
   consistency: ListConsistency,
-  r: number,
-  rank: (owners: readonly NodeId[]) => readonly NodeId[],
-): PartitionQuorum[] {
+  { r, peers }: { readonly r: number; readonly peers: Pick<PeerView, "rank"> },
+): PartitionQuorum<Answer>[] {
   // Partitions with equal owners share one preference list, so each list is ranked only once.
   const ranked = new Map<readonly Member[], readonly NodeId[]>();
   return partitions.map((partition) => {
     const members = preferenceList(ring, partition);
-    const owners = ranked.get(members) ?? rank(members.map(({ id }) => id));
+    const owners = ranked.get(members) ?? peers.rank(members.map(({ id }) => id));
     ranked.set(members, owners);
     const needed = quorumSize(consistency, r, owners.length);
     return { partition, owners, needed, answers: [], asked: 0, ended: 0, hasObjects: false };
@@ -91,7 +97,7 @@ export function assignOwners(
  * Counts an owner's page for each partition that still needs it. `page` is null if the owner has failed. Returns the
  * partitions for which the owner has given no answer.
  */
-export function countAnswer(assignment: OwnerAssignment, page: PartitionsPage | null): PartitionQuorum[] {
+export function countAnswer(assignment: OwnerAssignment, page: OwnerAnswer | null): PartitionQuorum[] {
   const refused = new Set(page?.refused);
   const unanswered: PartitionQuorum[] = [];
   for (const [quorum, onlyConfirms] of assignment) {
@@ -105,6 +111,10 @@ export function countAnswer(assignment: OwnerAssignment, page: PartitionsPage | 
   return unanswered;
 }
 
+export function partitionsOf(assignment: OwnerAssignment): number[] {
+  return Array.from(assignment.keys(), ({ partition }) => partition);
+}
+
 export function isReached({ answers, needed }: PartitionQuorum): boolean {
   return answers.length === needed;
 }
@@ -115,7 +125,10 @@ export function isSettled(quorum: PartitionQuorum): boolean {
 }
 
 /** Sorts the answers by partition, up to the first partition that lacks its quorum or that an owner has not read. */
-export function collectPages(quorums: readonly PartitionQuorum[], reverse = false): PolledPages {
+export function collectPages(
+  quorums: readonly PartitionQuorum<PartitionsPage>[],
+  reverse = false,
+): PolledPages {
   const partsOf = new Map<PartitionsPage, ReadonlyMap<number, OwnerPage>>();
   const pages = new Map<number, readonly OwnerPage[]>();
   const pageIn = (answer: PartitionsPage, partition: number): OwnerPage => {

@@ -1,5 +1,5 @@
 /**
- * Reads a range of keys in one or more partitions, and merges the answers of their owners (`owner_poll.ts`).
+ * Reads a range of keys in one or more partitions, and merges the answers of their owners (`page_poll.ts`).
  *
  * Values can be large, and deleted keys can be many. So in a first pass the owners omit their deleted keys, and only
  * one owner of each partition sends objects. The others send hashes. For `keys`, the objects have no values. Usually
@@ -26,12 +26,12 @@ import {
   mergePages,
   type PartitionBatches,
 } from "./key_pages.ts";
-import { OwnerPoll, type PollTools, type ReadTask } from "./owner_poll.ts";
+import type { PollTools } from "./owner_poll.ts";
+import { pollPages, type ReadTask } from "./page_poll.ts";
 import type { PolledPages } from "./partition_quorums.ts";
-import { PendingRequests } from "./pending_requests.ts";
 import { startingAt } from "./range.ts";
 
-export interface RangeReaderOptions extends Pick<PollTools, "peers" | "r"> {
+export interface RangeReaderOptions {
   readonly ring: () => Ring;
   readonly wallMs: () => number | null;
 }
@@ -42,15 +42,10 @@ export interface RangeReaderOptions extends Pick<PollTools, "peers" | "r"> {
  */
 const MIN_READ_KEYS = 32;
 /** For throttling, planning the requests for this many partitions is charged as one key. */
-const PARTITIONS_PER_KEY = 16;
+export const PARTITIONS_PER_KEY = 16;
 
 export class RangeReader {
-  readonly pendingRequests = new PendingRequests();
-  readonly #tools: PollTools;
-
-  constructor(readonly options: RangeReaderOptions, readonly context: PollTools["context"]) {
-    this.#tools = { context, peers: options.peers, r: options.r, pendingRequests: this.pendingRequests };
-  }
+  constructor(readonly options: RangeReaderOptions, readonly tools: PollTools) {}
 
   /**
    * Reads a range of keys, and filters the merged result with `select`. If either step fails, retries for up to
@@ -61,7 +56,7 @@ export class RangeReader {
     task: ReadTask,
     select: (read: PartitionBatches<MergedKey>, begunMs: number | null) => T | Failure,
   ): Promise<T | Failure> {
-    const { clock } = this.context.environment;
+    const { clock } = this.tools.context.environment;
     const until = Math.min(task.deadline, clock.now() + (task.retryForMs ?? LIST_RETRY_FOR_MS));
     for (;;) {
       const begunMs = this.options.wallMs();
@@ -118,7 +113,7 @@ export class RangeReader {
 
   async #poll(ring: Ring, task: ReadTask, withDeleted: boolean): Promise<PolledPages | Failure> {
     await task.reads.take(Math.max(task.limit, MIN_READ_KEYS, task.partitions.length / PARTITIONS_PER_KEY));
-    return await new OwnerPoll(this.#tools, ring, task, withDeleted).run();
+    return await pollPages(this.tools, ring, task, withDeleted);
   }
 }
 

@@ -57,6 +57,8 @@ export function checkCall(user: User | null, call: PendingCall, seal: ContextSea
       return openTransaction(user, seal, call, request);
     case "list":
       return validateList(request) ?? checkPrefix(user, request.prefix);
+    case "count":
+      return checkPrefix(user, new Uint8Array(0));
     case "keys": {
       const own = narrowed(user, request);
       if ("ok" in own) return own;

@@ -84,7 +84,7 @@ export class CallSample {
         tally.bytes += sentBytes;
         this.#addToStoredKey(part.key, { ...tally, bytes: sentBytes + readBytes });
       }
-    } else this.#addToTag(request.prefix, tally);
+    } else if (request.kind !== "count") this.#addToTag(request.prefix, tally);
     this.addToUser(userName, tally);
   }
 

@@ -170,6 +170,7 @@ const TABLE: Record<KvRequest["kind"], Row> = {
     http: http("GET", "/v1/keys"),
     redis: redis("SCAN 0"),
   },
+  count: { ...LISTING, native: null, http: null, redis: redis("DBSIZE") },
 };
 
 /** Notes the kinds of the calls and what the budget feels, and holds back the actors' answers. */

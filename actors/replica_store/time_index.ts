@@ -130,6 +130,26 @@ export class TimeIndex {
   }
 
   /**
+   * Returns the first items from `fromMs` to `toMs`, both inclusive, regardless of the saved position. Throws like
+   * {@link TimeIndex.scan}, and also if an item is damaged.
+   */
+  readBetween(
+    partition: number,
+    fromMs: number,
+    toMs: number,
+    limit: number,
+  ): { items: TimeIndexItem[]; done: boolean } {
+    const { entries, done } = this.local.scan({
+      partition: localPartition(partition, this.kind),
+      after: encodeItem({ atMs: fromMs, key: NOTHING }),
+      upTo: encodeItem({ atMs: toMs + 1, key: NOTHING }),
+      limit,
+      limitBytes: PAGE_BYTES,
+    });
+    return { items: entries.map(({ key }) => decodeItem(key)), done };
+  }
+
+  /**
    * Whether an index item matches the current record of its key. If not, removes the item, and adds the correct one if
    * the record needs one.
    */

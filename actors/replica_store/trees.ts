@@ -77,6 +77,8 @@ export interface TreesParts {
   onMet(partition: number, entries: readonly PartitionEntry[]): boolean;
   /** Called when a scan skips a damaged record or block for the first time. Other nodes will not get its keys. */
   readonly onLeftOut?: ((partition: number) => void) | undefined;
+  /** Called when a tree is discarded or corrected, because its partition may have changed other than by writes. */
+  onDoubt?(partition: number): void;
 }
 
 type Limits = Pick<ScanOptions, "limit" | "limitBytes" | "fillsPage">;
@@ -227,6 +229,7 @@ export class Trees {
   rebuild(partition: number): void {
     this.#sizeBytes -= this.#trees.get(partition)?.sizeBytes ?? 0;
     this.#leftOut.delete(partition);
+    this.parts.onDoubt?.(partition);
     const tree = this.#begin(partition, false);
     this.#tryDropDiscarded(partition);
     if (this.parts.records.engine.count(partition) > 0) return this.#onChanged(partition, tree);
@@ -391,6 +394,11 @@ export class Trees {
     return digest && digest.keys - tree.tombstones;
   }
 
+  /** See {@link HashTree.estimateLive}. */
+  estimateLive(partition: number, after: Cut, upTo: Cut): number | null {
+    return this.#trees.get(partition)?.estimateLive(after, upTo) ?? null;
+  }
+
   describe(): TreeStatus {
     const { engine, isClosed } = this.parts.records;
     let [leaves, unknown, unreadKeys] = [0, 0, 0];
@@ -435,6 +443,7 @@ export class Trees {
     if (isNew && !this.parts.onMet(partition, keys)) return false;
     const { sizeBytes } = tree;
     const wrong = tree.learn(after, keys, isEnd);
+    if (wrong > 0 || isDamaged) this.parts.onDoubt?.(partition);
     if (wrong > 0 && !isNew) this.parts.onMet(partition, keys);
     this.#save(partition, tree);
     this.#onChanged(partition, tree, sizeBytes);

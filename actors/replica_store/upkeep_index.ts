@@ -1,8 +1,8 @@
 /**
  * An index of the keys in a replica store: the hash trees, the keys with tombstones or old metadata that can be
- * removed, the times at which values expire, and runs of deleted keys. Every write goes through the index, which adds
- * its local records (`local_records.ts`) to the same batch. If these are missing, the tree rebuild (`trees.ts`) reads
- * the objects and creates them again.
+ * removed, the times at which values expire, runs of deleted keys, and the numbers of keys. Every write goes through
+ * the index, which adds its local records (`local_records.ts`) to the same batch. If these are missing, the tree
+ * rebuild (`trees.ts`) reads the objects and creates them again.
  */
 
 import type { Change } from "../../storage/engine/engine.ts";
@@ -15,6 +15,7 @@ import { LocalRecords } from "./local_records.ts";
 import type { Records, Replacement } from "./records.ts";
 import type { PartitionEntry, ReplicaStoreProtocol } from "../messages/store_protocol.ts";
 import type { SavedTree } from "./saved_leaves.ts";
+import { Tallies } from "./tallies.ts";
 import { Trees } from "./trees.ts";
 import type { NodeContext } from "../messages/directory.ts";
 import type { ReplicaStoreOptions } from "./options.ts";
@@ -34,6 +35,7 @@ export class UpkeepIndex {
   readonly expiry: ExpiryIndex;
   readonly trees: Trees;
   readonly listings: Listings;
+  readonly tallies: Tallies;
   readonly #local: LocalRecords;
   readonly #timeIndexes: readonly TimeIndex[];
   readonly #budget: ReplicaStoreOptions["budget"];
@@ -61,15 +63,19 @@ export class UpkeepIndex {
       wake: () => this.#rebuildAfter(0),
       onMet: (partition, entries) => this.#onMet(partition, entries),
       onLeftOut,
+      onDoubt: (partition) => this.tallies.forget(partition),
     }, saved);
     this.listings = new Listings(records, this.trees);
+    this.tallies = new Tallies(this.listings, this.trees, this.expiry.timeIndex);
   }
 
   /** Writes distinct keys of one partition together with their local records. Throws and rejects like an engine. */
   write(changes: readonly Replacement[]): Promise<void> {
     const items: Change[] = [];
     for (const change of changes) this.#note(change, items);
-    return this.trees.write(changes, items);
+    const durable = this.trees.write(changes, items);
+    for (const change of changes) this.tallies.onWrite(change);
+    return durable;
   }
 
   /** Called when a partition was dropped, or the engine has refused to drop it. */

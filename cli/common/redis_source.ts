@@ -357,6 +357,9 @@ function findExpiringTypes(info: string, counts: string): ExpiringType[] {
 
 /** Checks a server's reply to INFO. Returns why the server may not hold all current keys, or null if it does. */
 export function findUnfitness(info: string): string | null {
+  if (/^denamo_version:/m.test(info)) {
+    return "is a denamo node, whose Redis port hides locks and siblings: copy its keys with denamo export";
+  }
   if (/^cluster_enabled:1/m.test(info)) {
     return "is a node of a Redis Cluster, and has only a part of the keys";
   }

@@ -8,6 +8,7 @@ import { OPERATOR_MESSAGES } from "../../actors/messages/operator_protocol.ts";
 import { COLLECTOR_MESSAGES } from "../../actors/messages/collector_protocol.ts";
 import { REPLICA_STORE_MESSAGES } from "../../actors/messages/store_protocol.ts";
 import { REMOVAL_MESSAGES } from "../../actors/messages/removal_protocol.ts";
+import { COUNT_MESSAGES } from "../../actors/messages/count_protocol.ts";
 import { TREE_MESSAGES } from "../../actors/messages/tree_protocol.ts";
 import { RING_MANAGER_MESSAGES } from "../../actors/messages/ring_protocol.ts";
 import { REDIS_PORT_MESSAGES } from "../../actors/messages/redis_port_protocol.ts";
@@ -19,7 +20,13 @@ export const CONTROL = {
   gossiper: GOSSIPER_MESSAGES,
   ring_manager: RING_MANAGER_MESSAGES,
   hint_store: HINT_STORE_MESSAGES,
-  replica_store: { ...REPLICA_STORE_MESSAGES, ...TREE_MESSAGES, ...REMOVAL_MESSAGES, ...WATCH_MESSAGES },
+  replica_store: {
+    ...REPLICA_STORE_MESSAGES,
+    ...TREE_MESSAGES,
+    ...COUNT_MESSAGES,
+    ...REMOVAL_MESSAGES,
+    ...WATCH_MESSAGES,
+  },
   collector: COLLECTOR_MESSAGES,
   operator: OPERATOR_MESSAGES,
   coordinator: COORDINATOR_MESSAGES,

@@ -151,6 +151,18 @@ export class HashTree {
   }
 
   /**
+   * Estimates how many keys of a range are not deleted; null if one of its leaves is not known. The range usually
+   * begins inside a leaf, so only half of its first leaf counts.
+   */
+  estimateLive(after: Cut, upTo: Cut): number | null {
+    const end = upTo === null ? this.#leaves.length : this.#indexOf(upTo) + 1;
+    const leaves = this.#leaves.slice(after === null ? 0 : this.#indexOf(after), end);
+    if (!leaves.every(({ isKnown }) => isKnown)) return null;
+    const live = leaves.map(({ keys, tombstones }) => keys - tombstones);
+    return Math.round(live.reduce((sum, keys) => sum + keys, 0) - (live[0] ?? 0) / 2);
+  }
+
+  /**
    * Saves memory by merging up to `limit` leaves with their neighbours. Only leaves with known digests are merged.
    * Doubles `leafKeys` until a merge is possible.
    */

@@ -8,17 +8,22 @@ import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";
 import { decodeObject, ObjectFormatError } from "./codec.ts";
 import { expiresAt } from "./conflicts.ts";
 import type { EncodedObject } from "./ids.ts";
+import { findIntent } from "./intent.ts";
 import {
   EXPIRES,
   FLAGS_AT,
+  INTENT_MARK,
   SIBLING_BYTES,
   TIME_AT,
   TOMBSTONE,
+  TYPED,
+  valueAt,
   VECTOR_AT,
   VECTOR_ENTRY_BYTES,
 } from "./layout.ts";
 import type { StoredObject } from "./object.ts";
 import { hasLongHistory, isDeleted, LONG } from "./pruning.ts";
+import { chooseWinner } from "./winner.ts";
 
 /** Caches decoded records, because one write calls several of these functions on the same record. */
 const decoded = new WeakMap<EncodedObject, StoredObject>();
@@ -40,6 +45,28 @@ export function readExpiresMs(record: EncodedObject): number {
   }
   const expires = (record[at + FLAGS_AT]! & (TOMBSTONE | EXPIRES)) === EXPIRES;
   return expires ? u64At(record, at + SIBLING_BYTES) : Infinity;
+}
+
+/**
+ * Returns the time until which a key exists for Redis clients, who see only its winning version: 0 if it does not
+ * exist, and `Infinity` if it never expires. Returns null if the key has an intent, or if its winner expires at another
+ * time than the whole object, which is the only time that a store indexes.
+ */
+export function readExistsUntilMs(record: EncodedObject): number | null {
+  const at = onlySiblingAt(record);
+  if (at >= 0 && !hasIntentAt(record, at)) return readIsDeleted(record) ? 0 : readExpiresMs(record);
+  const object = tryDecode(record);
+  if (object === null || findIntent(object.siblings) !== undefined) return null;
+  const winner = chooseWinner(object.siblings);
+  if (winner === undefined || winner.tombstone) return 0;
+  if (winner.expiresMs === undefined) return Infinity;
+  return winner.expiresMs === expiresAt(object) ? winner.expiresMs : null;
+}
+
+function hasIntentAt(record: EncodedObject, siblingAt: number): boolean {
+  const flags = record[siblingAt + FLAGS_AT]!;
+  const typeAt = valueAt(record, siblingAt + SIBLING_BYTES, flags & EXPIRES);
+  return (flags & TYPED) !== 0 && record[typeAt] === INTENT_MARK;
 }
 
 /**

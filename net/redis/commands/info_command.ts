@@ -1,13 +1,17 @@
-/**
- * The INFO command. It omits the Redis fields that this node cannot know. In particular it has no `Keyspace` section:
- * counting the keys of a database would require listing the whole cluster, and clients send INFO whenever they connect.
- */
+/** The INFO command. It omits the Redis fields that this node cannot know. */
 
 import { type Arguments, word } from "../datatypes/arguments.ts";
 import { bulk, type RedisReply } from "../datatypes/reply.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { REDIS_VERSION } from "./connection_commands.ts";
 import type { ControlClient } from "../client/control_client.ts";
+import { askForEstimates, estimateByListing } from "./key_counts.ts";
+
+/**
+ * Unless `keyspace` is requested by name, INFO omits that section if the other nodes take longer than this. Clients
+ * send INFO whenever they connect, and monitoring needs it most when the cluster is unhealthy.
+ */
+const KEYSPACE_WAIT_MS = 200;
 
 type InfoSection = Readonly<Record<string, string | number>>;
 
@@ -53,10 +57,25 @@ function sections({ server, user }: ControlClient): Readonly<Record<string, Info
   };
 }
 
-export function info(client: ControlClient, wanted: Arguments): RedisReply {
+/** Returns the section `keyspace`; null if it is not `isRequired`, and not available quickly. */
+async function keyspace(client: ControlClient, isRequired: boolean): Promise<InfoSection | null> {
+  let estimates = await askForEstimates(client, isRequired ? LIMITS.defaultDeadlineMs : KEYSPACE_WAIT_MS);
+  if (isRequired) estimates ??= await estimateByListing(client);
+  if (estimates === null) return null;
+  return Object.fromEntries(
+    estimates.map((
+      { database, keys, expiring },
+    ) => [`db${database}`, `keys=${keys},expires=${expiring},avg_ttl=0`]),
+  );
+}
+
+export async function info(client: ControlClient, wanted: Arguments): Promise<RedisReply> {
   const names = wanted.map(word);
   const isAll = names.length === 0 || names.some((name) => ["all", "default", "everything"].includes(name));
-  const texts = Object.entries(sections(client)).filter(([name]) => isAll || names.includes(name))
+  const namesKeyspace = names.includes("keyspace");
+  const databases = isAll || namesKeyspace ? await keyspace(client, namesKeyspace) : null;
+  const texts = Object.entries({ ...sections(client), ...databases && { keyspace: databases } })
+    .filter(([name]) => isAll || names.includes(name))
     .map(([name, lines]) => {
       const title = `# ${name[0]!.toUpperCase()}${name.slice(1)}`;
       return [title, ...Object.entries(lines).map(([key, value]) => `${key}:${value}`), ""].join("\r\n");

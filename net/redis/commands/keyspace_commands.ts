@@ -21,6 +21,7 @@ import {
 } from "../datatypes/arguments.ts";
 import type { Commands, RedisCommand } from "../client/resp_command.ts";
 import { gather } from "../client/gather.ts";
+import { countKeys } from "./key_counts.ts";
 import { listPage, listPages } from "./listing.ts";
 import { bulk, EncodedReply, type RedisReply, ReplyError, ReplyWriter } from "../datatypes/reply.ts";
 import type { CommandClient } from "../client/command_client.ts";
@@ -72,10 +73,7 @@ async function keys(client: CommandClient, [pattern]: Arguments): Promise<RedisR
 }
 
 async function size(client: CommandClient): Promise<RedisReply> {
-  const share = await beginListing(client);
-  let count = 0;
-  for await (const keys of listPages(client, { share })) count += keys.length;
-  return count;
+  return await countKeys(client, await beginListing(client));
 }
 
 async function flush(
@@ -163,7 +161,7 @@ export const KEYSPACE: Commands = {
     scan,
   ),
   keys: alone(2, "Returns all keys that match a pattern.", keys),
-  dbsize: alone(1, "Counts the keys of the database. It lists them all, so it takes time.", size),
+  dbsize: alone(1, "Counts the keys of the database.", size),
   randomkey: alone(1, "Returns a random key.", randomKey),
   flushdb: flushing("Deletes the keys of the database, one by one.", ({ database }) => [database]),
   flushall: flushing("Deletes the keys of all databases, one by one.", () => ALL_DATABASES),

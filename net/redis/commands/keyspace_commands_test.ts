@@ -1,6 +1,7 @@
 import { Listings } from "../../../actors/replica_store/listings.ts";
 import * as pagesModule from "../../../actors/key_lister/key_pages.ts";
 import * as readingModule from "../../../actors/dynamo/atomic/reading.ts";
+import type { KvCount, KvKeys } from "../../../actors/kv/kv_request.ts";
 import { MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
 import { Slices } from "../../../actors/runtime/slices.ts";
 import { RealClock } from "../../../storage/env/real/clock.ts";
@@ -240,13 +241,22 @@ Deno.test("FLUSHDB deletes more keys than a page has, and ends although other cl
 
 const NEVER_STALE = { watchForHangUp() {}, refuseIfStale() {} };
 
-Deno.test("DBSIZE is exact, also for very many keys", async () => {
+Deno.test("DBSIZE adds up all counts, and the listings of the disputed partitions", async () => {
   const keys = Array.from({ length: 1_000 }, () => ({ key: encodeUtf8("key"), agreed: {} }));
-  let pages = 0;
-  const ask = () =>
-    Promise.resolve({ ok: true, keys, next: ++pages < 50 ? { partition: pages, after: null } : null });
+  const outcomes = [
+    { count: 20_000, disputed: [1], unfinished: [2, 3] },
+    { count: 30_000, disputed: [3], unfinished: [] },
+    { keys, next: { partition: 3, after: null } },
+    { keys, next: null },
+  ];
+  const asked: string[] = [];
+  const ask = (_user: null, { kind, share }: KvCount | KvKeys) => {
+    asked.push(`${kind} ${[...share ?? ["all"]]}`);
+    return Promise.resolve({ ok: true, ...outcomes.shift() });
+  };
   const client = { ...NEVER_STALE, server: { kv: { ask } }, user: null, database: 0 } as unknown as Session;
-  assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 50_000);
+  assertEquals(await KEYSPACE["dbsize"]!.run(client, []), 52_000);
+  assertEquals(asked, ["count all", "count 2,3", "keys 1,3", "keys 1,3"]);
 });
 
 Deno.test("KEYS builds one large reply at a time, and is refused as soon as the reply has 32 MiB", async () => {
@@ -269,7 +279,7 @@ Deno.test("KEYS builds one large reply at a time, and is refused as soon as the 
   assertEquals([asked.length, /(a{20}|b{20})$/.test(asked)], [64, true]);
 });
 
-Deno.test("INFO counts hits, misses and expired keys, and leaves the keyspace out", () =>
+Deno.test("INFO counts hits, misses, expired keys, and the keys of each database", () =>
   withCluster(async (connect, cluster) => {
     const clients = [await connect(0), await connect(1), await connect(2)];
     const client = clients[0]!;
@@ -277,7 +287,10 @@ Deno.test("INFO counts hits, misses and expired keys, and leaves the keyspace ou
     await cluster.sleep(5_000);
     const [, , , , stats] = await send(client, "HGET h other|GET a|EXISTS h x y|INCR n|INFO stats");
     assertMatch(stats as string, /keyspace_hits:2\r\nkeyspace_misses:3\r\n/);
-    assertEquals(await client.ask("INFO keyspace"), "");
+    assertEquals(
+      await client.ask("INFO keyspace"),
+      "# Keyspace\r\ndb0:keys=3,expires=2,avg_ttl=0\r\ndb9:keys=2,expires=0,avg_ttl=0\r\n",
+    );
     const texts = await Promise.all(clients.map((client) => client.ask("INFO stats")));
     assertEquals(texts.map((text) => /expired_keys:(\d+)/.exec(text as string)![1]).sort(), ["0", "0", "1"]);
   }));

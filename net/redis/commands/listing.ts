@@ -17,7 +17,7 @@ import type { CommandClient } from "../client/command_client.ts";
 import type { Share } from "../discovery/slot_map.ts";
 import { readUnsealed, unwrap } from "../keys/store.ts";
 
-export interface ExistingKey extends Pick<SiblingValue, "contentType"> {
+export interface ExistingKey extends Pick<SiblingValue, "contentType" | "expiresMs"> {
   readonly key: Uint8Array;
   readonly database: number;
 }
@@ -80,8 +80,13 @@ export async function listPage(
   await gather(wanted.filter(({ agreed }) => !agreed), async ({ key, database = 0 }) => {
     const found = winningValue(await readUnsealed(kv, user, storedKeyOf(key, database), client));
     if (found === null) return;
-    const { contentType } = found; // the value is not kept, because it may be large
-    keys.push({ key, database, ...contentType && { contentType } });
+    const { contentType, expiresMs } = found; // the value is not kept, because it may be large
+    keys.push({
+      key,
+      database,
+      ...contentType && { contentType },
+      ...expiresMs !== undefined && { expiresMs },
+    });
   });
   if (share) slots!.checkListing(share);
   return { keys, next: listed.next };

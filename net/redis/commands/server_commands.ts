@@ -61,7 +61,7 @@ function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisRep
 
 export const SERVER: Commands<ControlClient> = {
   info: {
-    ...keyless(-1, "Describes the node. It does not count keys.", info),
+    ...keyless(-1, "Describes the node, and estimates the keys of each database.", info),
     runsAlone: true,
   },
   config: container("config", "Returns settings that Redis clients read.", {

@@ -7,6 +7,7 @@ import type { Admission } from "../../../actors/kv/admission.ts";
 import type { Endpoint, Network } from "../../../storage/env/environment.ts";
 import type { RequestMetrics } from "../../../actors/kv/request_metrics.ts";
 import type { About } from "../../../actors/dynamo/gossip/node_info.ts";
+import type { DatabaseEstimate } from "../../../actors/messages/listing_protocol.ts";
 import type { RedisTls } from "./redis_tls.ts";
 import type { PeerView } from "../../../actors/calls/peer_view.ts";
 import type { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
@@ -50,6 +51,11 @@ export interface RedisPortOptions {
   /** False if clients should prefer other nodes, for example because this one is starting or stopping. */
   readonly isReady: () => boolean;
   readonly memoryBytes: () => number;
+  /** Returns the databases that have keys in these partitions, or in all; null if that is not known in time. */
+  readonly estimateKeys: (
+    share: ReadonlySet<number> | undefined,
+    timeoutMs: number,
+  ) => Promise<readonly DatabaseEstimate[] | null>;
 }
 
 /**

@@ -62,6 +62,7 @@ export class BarePorts {
       about: () => about,
       isReady: () => true,
       memoryBytes: () => 0,
+      estimateKeys: () => Promise.resolve(null),
     });
     // A deadline means nothing on the clock of another node.
     const send = ({ deadline: _, ...envelope }: Envelope) => {

@@ -298,8 +298,13 @@ test("import --from runs with the permissions of the program, and DEBUG does not
   assertEquals([code, decodeUtf8(stderr), await target.redis.get("k")], [0, "", "v"]);
 });
 
-Deno.test("a Sentinel, a replica without data and a server that lists no databases are no source", () => {
-  const infos = ["redis_mode:sentinel", "master_link_down_since_seconds:-1", "loading:1"];
+Deno.test("a Sentinel, a replica without data, denamo itself and a server that lists no databases are no source", () => {
+  const infos = [
+    "redis_mode:sentinel",
+    "master_link_down_since_seconds:-1",
+    "loading:1",
+    "denamo_version:0.3.0",
+  ];
   for (const info of infos) assert(findUnfitness(`# Server\r\n${info}\r\n# Keyspace\r\n`) !== null);
   assert(findUnfitness("# Server\r\n") !== null);
   assertEquals(findUnfitness("async_loading:0\r\nloading:0\r\n# Keyspace\r\n"), null);

@@ -77,6 +77,7 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
       cursor = next;
     } while (cursor !== "0");
     const inEach = ["DBSIZE", "KEYS *", "GET token:5"];
+    seen.push(await redis.ask("INFO keyspace"));
     return [...seen, ...await redis.pipeline([...inEach, "SELECT 5", ...inEach, "SELECT 0"])];
   };
   const own = ["cart:1", "cart:2", "session:1"];
@@ -88,6 +89,10 @@ Deno.test("limited users: pages and cursors are the same with and without forbid
   for (const database of [5, 6]) await root.set("token:5", "hidden", { timeoutMs, database });
   assertEquals(await observe(), alone);
   assertEquals(alone.slice(-4, -1), [1, ["cart:9"], "-NOPERM user shop may not read this key"]);
+  assertMatch(
+    await redis.ask("INFO keyspace") as string,
+    /^# Keyspace\s+db0:keys=3,\S+\s+db5:keys=1,\S+\s+$/,
+  );
   assertMatch(await admin.ask("INFO") as string, /expired_keys/);
   assert(!/keys=|expired_keys/.test(await redis.ask("INFO") as string));
   assertEquals(await Array.fromAsync(shop.keys()), own);

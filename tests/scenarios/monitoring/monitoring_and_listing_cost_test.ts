@@ -108,6 +108,9 @@ testWithSubstitutes(
           } else assert(!String(await redis.ask(request)).startsWith("-"), request);
         }
       };
+      // The first INFO samples each partition once, at the owners that answer from then on.
+      await cluster.heal();
+      await cluster.sleep(3_000);
       await monitor();
       await fill(20);
       const small = await costOf(monitor);
@@ -158,7 +161,9 @@ testWithSubstitutes(
         });
       const others = [1, 2].map(nodeName);
       for (const host of others) cluster.simulation!.pauseNode(host);
-      const sizes = clients.map((client) => client.ask("DBSIZE").finally(() => answered++));
+      const sizes = clients.map((client) =>
+        client.ask("KEYS *").then((keys) => (keys as string[]).length).finally(() => answered++)
+      );
       const { reads } = await costOf(() => cluster.sleep(20));
       assert(reads > 0 && reads < 1_200, `${reads} records are in flight`);
       for (const host of others) cluster.simulation!.resumeNode(host);

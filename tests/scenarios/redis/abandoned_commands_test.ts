@@ -16,6 +16,10 @@ import { substituteMethod, testWithSubstitutes } from "../../../storage/util/tes
 const STALE_MS = LIMITS.defaultDeadlineMs;
 const REQUEST_MS = STALE_MS / 10;
 const PAGES = 30;
+const EMPTY_PAGES: Readonly<Record<string, object>> = {
+  keys: { ok: true, keys: [], next: { partition: 0, after: null } },
+  count: { ok: true, count: 0, disputed: [], unfinished: [0] },
+};
 
 /** Delays each request, and gives each listing many empty pages. Counts the requests. */
 function slowDownRequests({ simulation }: Cluster): { count: number } {
@@ -25,8 +29,9 @@ function slowDownRequests({ simulation }: Cluster): { count: number } {
     function (this: Kv, user, request, reply) {
       requests.count++;
       clock.after(REQUEST_MS, () => {
-        if (request.kind !== "keys" || requests.count >= PAGES) submit.call(this, user, request, reply);
-        else reply.answer({ ok: true, keys: [], next: { partition: 0, after: null } } as never);
+        const page = EMPTY_PAGES[request.kind];
+        if (page === undefined || requests.count >= PAGES) submit.call(this, user, request, reply);
+        else reply.answer(page as never);
       });
     });
   return requests;

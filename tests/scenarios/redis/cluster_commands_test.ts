@@ -217,12 +217,13 @@ Deno.test("if the map changes during a pipeline, no command overtakes an earlier
     assertEquals(await client.ask(`GET ${key}`), "0");
   }));
 
-Deno.test("SCAN, KEYS, DBSIZE, RANDOMKEY and PUBSUB cover the share of their node", () =>
+Deno.test("SCAN, KEYS, DBSIZE, INFO, RANDOMKEY and PUBSUB cover the share of their node", () =>
   inClusterMode(async ({ clients, keys }) => {
     for (const [index, client] of clients.entries()) {
       const own = keys[index]!;
       assertEquals([await scan(client), (await client.ask("KEYS *") as string[]).sort()], [own, own]);
       assert(own.includes(await client.ask("RANDOMKEY") as string));
+      assertMatch(await client.ask("INFO keyspace") as string, new RegExp(`db0:keys=${own.length},`));
       assertEquals(await client.pipeline(["DBSIZE", `DEL ${own.join(" ")}`, "RANDOMKEY"]), [
         own.length,
         own.length,
@@ -298,14 +299,19 @@ Deno.test("a connection that has fetched the map with a returned master can list
     assertEquals(await client.ask("DBSIZE"), 0);
   }, { cluster: true }));
 
-Deno.test("a listing fails if the map changes while it runs", () =>
-  inClusterMode(async ({ cluster, clients: [client] }) => {
-    Object.assign(cluster.simulation!.network.faults, { delayMinMs: 80, delayMaxMs: 80 });
-    await cluster.sleep(30_000);
-    assertEquals(typeof await client.ask("DBSIZE"), "number");
-    const [size] = await Promise.all([client.ask("DBSIZE"), cluster.sleep(260).then(() => cluster.stop(2))]);
-    assertMatch(`${size}`, UNSTABLE);
-  }));
+for (const command of ["DBSIZE", "KEYS *"]) {
+  Deno.test(`${command} fails if the map changes while it runs`, () =>
+    inClusterMode(async ({ cluster, clients: [client] }) => {
+      Object.assign(cluster.simulation!.network.faults, { delayMinMs: 80, delayMaxMs: 80 });
+      await cluster.sleep(30_000);
+      assert(!`${await client.ask(command)}`.startsWith("-"));
+      const [reply] = await Promise.all([
+        client.ask(command),
+        cluster.sleep(200).then(() => cluster.stop(2)),
+      ]);
+      assertMatch(`${reply}`, UNSTABLE);
+    }));
+}
 
 Deno.test("while two nodes do not reach each other, listings fail, and one MOVED leads to each key", () =>
   inClusterMode(async ({ cluster, clients, keys }) => {
