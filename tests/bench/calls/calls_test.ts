@@ -15,14 +15,14 @@ Deno.test("bench calls has a row for each call of the client, and Deno KV has no
 Deno.test("bench calls lists the worst ratio first, then the most CPU time, and leaves missing figures out", () => {
   const rows = tabulate([
     { label: "cheap", nodes: 1, costs: [{ own: 1 }, { own: 2 }] },
-    { label: "steady", nodes: 1, costs: [{ own: 6, rival: 2, checkout: 12 }, { own: 6, rival: 2 }] },
+    { label: "steady", nodes: 1, costs: [{ own: 6, rival: 2 }, { own: 6, rival: 2 }] },
     { label: "costly", nodes: 3, costs: [{ own: 500 }, {}] },
-    { label: "growing", nodes: 1, costs: [{ own: 1, rival: 1 }, { own: 10, rival: 2, checkout: 5 }] },
-  ], true);
+    { label: "growing", nodes: 1, costs: [{ own: 1, rival: 1 }, { own: 10, rival: 2 }] },
+  ]);
   assertEquals(rows.map((row) => Object.values(row).join(" ")), [
-    "growing 1 1 10 10 1 5 - 2",
-    "steady 1 6 6 1 3 3 0.5 -",
-    "costly 3 500 - - - - - -",
-    "cheap 1 1 2 2 - - - -",
+    "growing 1 1 10 10 1 5",
+    "steady 1 6 6 1 3 3",
+    "costly 3 500 - - - -",
+    "cheap 1 1 2 2 - -",
   ]);
 });

@@ -2,6 +2,7 @@
 
 /// <reference lib="deno.unstable" />
 
+import { randomBytes } from "node:crypto";
 import type { Client } from "../../../net/client/client.ts";
 import {
   batchKeys,
@@ -9,6 +10,7 @@ import {
   expectCount,
   filledKeys,
   idleWatches,
+  type Row,
   type Rows,
   type RowScene,
   type Sizes,
@@ -40,6 +42,19 @@ function tenKeys(scene: RowScene): string[] {
 
 export function fillNative(client: Client, sizes: Sizes): Promise<unknown> {
   return setAll(client, filledKeys(sizes));
+}
+
+/** Makes a row that lists 20 or 200 values of 400 kB, and deletes them afterwards. */
+function largeListing(prefix: string): Row<Client> {
+  const keysOf = ({ members }: Sizes) => times(members / 5, (index) => prefix + index);
+  return {
+    async begin(client, scene) {
+      scene.stack.defer(async () => void await client.deleteMany(keysOf(scene), PATIENT));
+      for (const key of keysOf(scene)) await client.set(key, randomBytes(400_000), PATIENT);
+    },
+    measure: async (client, scene) =>
+      expectCount(keysOf(scene).length, await Array.fromAsync(client.list({ prefix }), ({ key }) => key)),
+  };
 }
 
 /** The reads come first, so that the writes leave them no tombstones. */
@@ -94,6 +109,8 @@ export const NATIVE_ROWS: Rows<Client> = {
     reset: (client, scene) => setAll(client, batchKeys(scene)),
     measure: (client, scene) => client.deleteMany(batchKeys(scene), PATIENT),
   },
+  "list large values with a tag": largeListing("{large}:"),
+  "list large values without a tag": largeListing("large:"),
 };
 
 /** Sets the keys, or deletes them if `value` is null. */

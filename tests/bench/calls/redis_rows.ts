@@ -61,6 +61,10 @@ export const SHARED_REDIS_ROWS: Rows<Redis> = {
     expectCount(10, pages.flat());
   },
   "SET": command(({ n }) => `SET string:${n % 100} ${VALUE}`),
+  "SET and DBSIZE": async (redis, { n }) => {
+    await redis.set(`string:${n % 100}`, VALUE);
+    await redis.dbsize();
+  },
   "INCR": command(({ n }) => `INCR number:${n % 100}`),
   "EXPIRE": {
     begin: command(() => `SET session ${VALUE}`),

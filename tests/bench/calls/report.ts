@@ -5,7 +5,6 @@ export interface Costs {
   readonly own?: number;
   /** Deno KV or `redis-server`. */
   readonly rival?: number;
-  readonly checkout?: number;
 }
 
 export interface RowResult {
@@ -24,14 +23,14 @@ function highest(figures: readonly number[]): number {
   return Math.max(0, ...figures.filter((figure) => !Number.isNaN(figure)));
 }
 
-function format(figure = NaN): string {
+/** Shows three significant digits, or a dash for a missing figure. */
+export function format(figure = NaN): string {
   return Number.isNaN(figure) ? "-" : figure.toLocaleString("en", { maximumSignificantDigits: 3 });
 }
 
 /** Returns the rows of the table: first by their ratio to the rival, and those without one by their CPU time. */
 export function tabulate(
   results: readonly RowResult[],
-  hasCheckout: boolean,
 ): Record<string, string | number>[] {
   const worstRatio = ({ costs }: RowResult) => highest(costs.map(({ own, rival }) => ratioOf(own, rival)));
   const worstMs = ({ costs }: RowResult) => highest(costs.map(({ own = NaN }) => own));
@@ -45,9 +44,5 @@ export function tabulate(
       "growth": format(ratioOf(large.own, usual.own)),
       "/ rival": format(ratioOf(usual.own, usual.rival)),
       "/ rival at 10x": format(ratioOf(large.own, large.rival)),
-      ...hasCheckout && {
-        "/ checkout": format(ratioOf(usual.own, usual.checkout)),
-        "/ checkout at 10x": format(ratioOf(large.own, large.checkout)),
-      },
     }));
 }

@@ -10,17 +10,27 @@ import { COMMAND_ROWS } from "./command_rows.ts";
 import { HTTP_ROWS } from "./http_rows.ts";
 import { KV_ROWS, NATIVE_ROWS } from "./native_rows.ts";
 import { fillRedis, REDIS_ROWS, SHARED_REDIS_ROWS } from "./redis_rows.ts";
-import { LocalDriver, type RowDriver, type Rows } from "./rows.ts";
+import { LocalDriver, type RowDriver, rowOf, type Rows } from "./rows.ts";
 import type { WorkerMethods, WorkerPlan } from "./worker.ts";
 
 /** The rows of each port, in the order in which they run. */
 export const PORTS = { native: NATIVE_ROWS, http: HTTP_ROWS, redis: REDIS_ROWS, cli: COMMAND_ROWS };
 export type TimedPort = keyof typeof PORTS;
 
+export function isIdleRow(port: TimedPort, name: string): boolean {
+  return rowOf(PORTS[port] as Rows<never>, name).isIdle ?? false;
+}
+
 /** `pids` are the processes whose CPU time counts. */
 export interface System extends Processes, Pick<WorkerMethods, "fill"> {
   /** Returns the driver of a row; null if the system does not have that call. */
   driverOf(port: TimedPort, name: string): RowDriver | null;
+}
+
+export interface DenamoSystem extends System, Pick<WorkerMethods, "startProfile" | "stopProfile"> {
+  readonly addresses: readonly string[];
+  /** The Redis port of the first node. */
+  readonly redisPort: number;
 }
 
 /** Starts `worker.ts` with the V8 flags of a checkout. It ends with `stack`. */
@@ -66,7 +76,7 @@ export async function startDenamo(
   stack: AsyncDisposableStack,
   nodes: number,
   root: URL,
-): Promise<System & Pick<WorkerMethods, "startProfile" | "stopProfile">> {
+): Promise<DenamoSystem> {
   const { path: directory } = stack.use(new Scratch());
   const httpPorts = freePorts(nodes);
   const flags = (place: number) => ["--http-port", `${httpPorts[place]}`];
@@ -89,7 +99,8 @@ export async function startDenamo(
     redis: new LocalDriver(REDIS_ROWS, connectRedis(stack, redisPort)),
     cli: new LocalDriver(COMMAND_ROWS, { root, port, directory }),
   };
-  return { ...worker, pids: [...worker.pids, ...fleet?.pids ?? []], driverOf: (port) => drivers[port] };
+  const pids = [...worker.pids, ...fleet?.pids ?? []];
+  return { ...worker, pids, addresses: where.addresses, redisPort, driverOf: (port) => drivers[port] };
 }
 
 /** Makes a `driverOf` for a rival, which has some of the rows of one port. */

@@ -2,7 +2,7 @@
 
 import { fileURLToPath } from "node:url";
 import type { Fleet } from "../../real_processes/helpers/fleet.ts";
-import { Scratch } from "../../real_processes/helpers/harness.ts";
+import { ROOT, Scratch } from "../../real_processes/helpers/harness.ts";
 import { addUser, createSecurity } from "../../real_processes/helpers/security.ts";
 import { BenchCluster } from "../bench_cluster.ts";
 import { ETCD, outputOf, startEtcd, startRedis } from "../rivals.ts";
@@ -34,18 +34,17 @@ export function commitOf(root: URL): Promise<string> {
     .catch(() => "(unknown commit)");
 }
 
-/** Starts three nodes from the source in `root`. */
+/** Starts three nodes of this checkout. */
 export async function denamoSystem(
   stack: AsyncDisposableStack,
   name: string,
-  root: URL,
   isClusterMode: boolean,
   hasSecret = false,
 ): Promise<YcsbSystem> {
   const security = hasSecret ? await createSecurity(stack.use(new Scratch()).path) : null;
   const flags = ["--resp-cluster", `${isClusterMode}`, ...security?.secretFlags ?? []];
   const { fleet } = stack.use(
-    await BenchCluster.start(3, { root, flags, connect: security?.operator ?? {} }),
+    await BenchCluster.start(3, { flags, connect: security?.operator ?? {} }),
   );
   const driver = driverOf(fleet, isClusterMode);
   if (security !== null) {
@@ -54,7 +53,7 @@ export async function denamoSystem(
   }
   return {
     name,
-    label: `${name} ${await commitOf(root)}, 3 nodes`,
+    label: `${name} ${await commitOf(ROOT)}, 3 nodes`,
     pids: fleet.pids,
     directories: directoriesOf(fleet),
     driver,

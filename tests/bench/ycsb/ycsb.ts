@@ -6,7 +6,7 @@
  */
 
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { fileURLToPath } from "node:url";
 import { optional, type Values, withDefault } from "../../../cli/common/flags.ts";
 import * as kind from "../../../cli/common/kinds.ts";
 import { isInstalled, ROOT } from "../../real_processes/helpers/harness.ts";
@@ -40,7 +40,6 @@ export const YCSB_FLAGS = {
     "cluster",
     "cluster for denamo's Cluster mode, or single for one address",
   ),
-  checkout: optional(kind.name("DIRECTORY"), "Another version of denamo, as a further system"),
   out: withDefault(kind.name("DIRECTORY"), "dist", "Where ycsb.svg and ycsb.json are written"),
   redraw: optional(kind.name("FILE"), "Measure nothing, but print and draw the figures of this ycsb.json"),
 };
@@ -97,7 +96,7 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
   const samples: (YcsbSample & Disturbance)[] = [];
   const systems: YcsbSystem[] = [];
   await using stack = new AsyncDisposableStack();
-  for (const name of [...options.systems ?? SYSTEMS, ...options.checkout ? ["checkout"] as const : []]) {
+  for (const name of options.systems ?? SYSTEMS) {
     say(`starting ${name}`);
     const system = await startSystem(stack, name, options);
     systems.push(system);
@@ -130,14 +129,13 @@ async function measure(options: YcsbOptions): Promise<YcsbReport> {
 
 function startSystem(
   stack: AsyncDisposableStack,
-  name: typeof SYSTEMS[number] | "checkout",
-  { mode, checkout }: YcsbOptions,
+  name: typeof SYSTEMS[number],
+  { mode }: YcsbOptions,
 ): Promise<YcsbSystem> {
   const hasTls = name.endsWith("-tls");
   if (name === "redis-server") return redisSystem(stack);
   if (name.startsWith("etcd")) return etcdSystem(stack, name, hasTls);
-  const root = name === "checkout" ? pathToFileURL(`${Deno.realPathSync(checkout!)}/`) : ROOT;
-  return denamoSystem(stack, name, root, mode === "cluster", hasTls);
+  return denamoSystem(stack, name, mode === "cluster", hasTls);
 }
 
 /** One turn of the warm-up. Returns the number of calls. */
