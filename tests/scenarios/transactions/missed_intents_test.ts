@@ -3,15 +3,18 @@
 import * as finishModule from "../../../actors/dynamo/atomic/finish.ts";
 import * as unseenModule from "../../../actors/dynamo/atomic/unseen.ts";
 import { LeaderWrite } from "../../../actors/coordinator/atomic/leader_operations.ts";
+import * as intentModule from "../../../actors/dynamo/object/intent.ts";
 import * as pruningModule from "../../../actors/dynamo/object/pruning.ts";
+import { DenamoError } from "../../../net/client/errors.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
-import { assertEquals, assertNotEquals } from "../../../storage/util/testing/assert.ts";
+import { assertEquals, assertNotEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
 import { holdStep, reach, transfer } from "../helpers/held_transactions.ts";
 import { nodeName, onStage, others, replicasOf, type Stage } from "../helpers/stage.ts";
 
 const LINEARIZABLE = { linearizable: true };
+const YEAR_MS = 365 * 24 * 3_600_000;
 const QUICK_COLLECTION = { tuning: { gcEveryMs: 500, gcWaitMs: 2_000 } };
 
 /**
@@ -141,18 +144,49 @@ testWithSubstitutes("planted bug is caught: the collector drops an intent", asyn
   assertNotEquals(await readAfterCollections(), [-1, 1]);
 });
 
+/** Kills the coordinator of a transfer before its finishes. Later, each other node must serve both keys on its own. */
+async function assertOrphansAreResolved(stage: Stage): Promise<void> {
+  const { cluster, sleep } = stage;
+  using held = holdStep("finish");
+  assertEquals(await transfer(await cluster.connect({ to: [0] })), true);
+  await reach(stage, held);
+  cluster.kill(0);
+  await sleep(45_000);
+  for (const node of others(3, 0)) {
+    const client = await cluster.connect({ to: [node] });
+    stage.world.network.partition([nodeName(1)], [nodeName(2)]);
+    const found = await Promise.all(["a", "b"].map((key) => client.get(key, { r: 1, sloppy: false })));
+    assertEquals(found.map((result) => result.json()), [-1, 1]);
+  }
+}
+
 Deno.test("the expirer resolves the intents of a dead coordinator, although nobody reads their keys", () =>
-  onStage({ nodes: 3 }, async (stage) => {
-    const { cluster, sleep } = stage;
-    using held = holdStep("finish");
-    assertEquals(await transfer(await cluster.connect({ to: [0] })), true);
-    await reach(stage, held);
-    cluster.kill(0);
-    await sleep(45_000);
-    for (const node of others(3, 0)) {
-      const client = await cluster.connect({ to: [node] });
-      stage.world.network.partition([nodeName(1)], [nodeName(2)]);
-      const found = await Promise.all(["a", "b"].map((key) => client.get(key, { r: 1, sloppy: false })));
-      assertEquals(found.map((result) => result.json()), [-1, 1]);
-    }
-  }));
+  onStage({ nodes: 3 }, assertOrphansAreResolved));
+
+/**
+ * Both keys have a version from a node whose time was a year ahead, so their intents are stamped later still. That
+ * takes two wrong clocks, because a node uses the median.
+ */
+function resolveOrphansAfterWrongClock(): Promise<void> {
+  return onStage({ nodes: 3 }, async (stage) => {
+    const { cluster, sleep, world } = stage;
+    const clocks = others(3, 2).map((node) => world.clock(nodeName(node)));
+    const client = await cluster.connect({ to: [0] });
+    for (const clock of clocks) clock.skewMs = YEAR_MS;
+    await sleep(5_000);
+    for (const key of ["a", "b"]) await client.set(key, 0, { w: 3 });
+    for (const clock of clocks) clock.skewMs = 0;
+    await sleep(20_000);
+    await assertOrphansAreResolved(stage);
+  });
+}
+
+Deno.test(
+  "the expirer resolves an intent whose key was written with a clock a year ahead",
+  resolveOrphansAfterWrongClock,
+);
+
+testWithSubstitutes("planted bug is caught: an intent is as old as its write time says", async () => {
+  substitute(intentModule, () => ({ heldSinceMs: ({ wallMs }) => wallMs }));
+  await assertRejects(resolveOrphansAfterWrongClock, DenamoError, "an atomic call needs a majority");
+});
