@@ -10,7 +10,8 @@ import type { ClientOperation } from "./checkers/history.ts";
 import { planTakeBack } from "./plans/habits.ts";
 import { keysOf, listedPrefixOf, typeOf } from "./plans/key_types.ts";
 import type { Plan, PlannedCall } from "./plans/plan.ts";
-import { TransactionCaller } from "./transaction_caller.ts";
+import { RedisTransactionCaller } from "./redis_transaction_caller.ts";
+import { type NamedPart, TransactionCaller } from "./transaction_caller.ts";
 import type { Caller } from "./workload.ts";
 
 /** A simulated application: one client, and what is needed to make its calls on schedule. */
@@ -25,9 +26,12 @@ export interface Application {
   readonly connect: () => Promise<Client>;
 }
 
+/** A planned call, with the calls that are sent in one pipeline after it. */
+type Request = PlannedCall & { readonly followers?: PlannedCall[]; readonly signal?: AbortSignal };
+
 /** Makes the calls in order. A resent command is recorded as a separate call, because both attempts may take effect. */
 export async function work(application: Application, calls: readonly PlannedCall[]): Promise<void> {
-  for (const [index, call] of calls.entries()) {
+  for (const [index, call] of toRequests(calls).entries()) {
     await application.sleepUntil(call.atMs);
     const label = `${application.name}.${index}`;
     const operation = await callOrGiveUp(application, call, label);
@@ -43,6 +47,17 @@ export async function work(application: Application, calls: readonly PlannedCall
   }
 }
 
+function toRequests(calls: readonly PlannedCall[]): Request[] {
+  const fitsPipeline = (call: PlannedCall | undefined) => call?.via !== undefined && call.via !== "WATCH";
+  const requests: Request[] = [];
+  for (const call of calls) {
+    const last = requests.at(-1);
+    if (call.isPipelined && fitsPipeline(call) && fitsPipeline(last)) last!.followers!.push(call);
+    else requests.push({ ...call, followers: [] });
+  }
+  return requests;
+}
+
 function isWriteInDoubt(operation: ClientOperation): boolean {
   const { outcome, kind } = operation;
   return outcome === "unknown" && kind !== "get" && kind !== "list" && !isRead(operation);
@@ -50,7 +65,7 @@ function isWriteInDoubt(operation: ClientOperation): boolean {
 
 async function callOrGiveUp(
   application: Application,
-  call: PlannedCall,
+  call: Request,
   label: string,
 ): Promise<ClientOperation> {
   const { caller, clock, connect } = application;
@@ -71,7 +86,7 @@ async function callOrGiveUp(
 /** Makes one planned call. `label` is unique to the call, and is used as the value of a plain write. */
 function makeCall(
   { caller, plan }: Application,
-  call: PlannedCall & { readonly signal?: AbortSignal },
+  call: Request,
   label: string,
 ): Promise<ClientOperation> {
   const { kind, informed, sizeBytes } = call;
@@ -81,7 +96,13 @@ function makeCall(
   if (kind === "get") return caller.get(key, asked);
   if (kind === "atomic") return caller.atomic!.call(call.verb!, key, call);
   if (kind === "transaction") {
-    const parts = call.parts!.map((part) => ({ ...part, key: keysOf(plan)[part.key]! }));
+    const partsOf = ({ parts }: PlannedCall): NamedPart[] =>
+      parts!.map((part) => ({ ...part, key: keysOf(plan)[part.key]! }));
+    if (call.via !== undefined) {
+      const pipeline = [call, ...call.followers ?? []].map((one) => ({ parts: partsOf(one), via: one.via! }));
+      return new RedisTransactionCaller(caller.atomic!).call(pipeline);
+    }
+    const parts = partsOf(call);
     const transactions = new TransactionCaller(caller.atomic!);
     return call.isFunction ? transactions.transact(parts, call) : transactions.call(parts, call);
   }

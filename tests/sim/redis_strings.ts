@@ -2,10 +2,11 @@
 
 import { type Endpoint, type Environment, NetworkError } from "../../storage/env/environment.ts";
 import { hostOf } from "../../storage/env/simulated/network.ts";
+import { concatBytes } from "../../storage/util/bytes.ts";
 import { LIMITS } from "../../storage/util/limits.ts";
 import { DenamoError } from "../../net/client/errors.ts";
 import type { Cluster } from "../../net/test_cluster/cluster.ts";
-import { type Answer, RedisClient } from "../../net/redis/testing/redis_client.ts";
+import { type Answer, encodeCommand, RedisClient } from "../../net/redis/testing/redis_client.ts";
 import type { Unanswered } from "./checkers/history.ts";
 import { WRONG_TYPE } from "./checkers/redis_model.ts";
 import type { Plan } from "./plans/plan.ts";
@@ -87,6 +88,16 @@ export class RedisStrings {
    * `WRONGTYPE` error is returned as an ordinary reply.
    */
   async pipeline(commands: readonly string[]): Promise<Answer[]> {
+    const answers: Answer[] = [];
+    await this.exchange(commands.map((command) => command.split(" ")), (answer) => answers.push(answer));
+    return answers.map(checked);
+  }
+
+  /**
+   * Sends several commands at once, and passes on each reply as it arrives, even an error. Rejects with a `DenamoError`
+   * if replies are missing.
+   */
+  async exchange(commands: readonly (readonly string[])[], onReply: (answer: Answer) => void): Promise<void> {
     const { clock } = this.#environment;
     const giveUpAt = clock.now() + (this.giveUpMs ?? REDIS_TIMEOUT_MS + GRACE_MS);
     try {
@@ -98,20 +109,31 @@ export class RedisStrings {
     const sentAt = clock.now();
     const { promise: late, reject } = Promise.withResolvers<never>();
     const timer = clock.after(Math.max(0, giveUpAt - sentAt), () => reject(new Error(SILENT)));
-    const answers = await Promise.race([this.#client.pipeline(commands), late]).catch((error: Error) => {
-      const unanswered: Unanswered = {
-        node: nodeOf(this.#host),
-        waitedMs: clock.now() - sentAt,
-        end: error instanceof NetworkError ? "reset" : error.message === SILENT ? "silent" : "closed",
-        hasServed: this.#hasServed,
-      };
-      this.close();
-      this.#hostIndex++;
-      throw Object.assign(failure(error.message, false), { unanswered });
-    }).finally(() => timer.cancel());
-    const replies = answers.map(checked);
-    this.#hasServed = true;
-    return replies;
+    const inTime = <T>(step: Promise<T>) =>
+      Promise.race([step, late]).catch((error: Error) => {
+        const unanswered: Unanswered = {
+          node: nodeOf(this.#host),
+          waitedMs: clock.now() - sentAt,
+          end: error instanceof NetworkError ? "reset" : error.message === SILENT ? "silent" : "closed",
+          hasServed: this.#hasServed,
+        };
+        this.close();
+        this.#hostIndex++;
+        throw Object.assign(failure(error.message, false), { unanswered });
+      });
+    const client = this.#client;
+    let hasError = false;
+    try {
+      await inTime(client.write(concatBytes(...commands.map(encodeCommand))));
+      for (let left = commands.length; left > 0; left--) {
+        const answer = await inTime(client.read());
+        hasError ||= [answer].flat().some((part) => errorIn(part) !== null);
+        onReply(answer);
+      }
+    } finally {
+      timer.cancel();
+    }
+    this.#hasServed ||= !hasError;
   }
 
   #connect(): Promise<RedisClient> {
@@ -126,9 +148,17 @@ export class RedisStrings {
 /** Returns a reply with each `WRONGTYPE` error shortened to its code. Throws on any other error, even a nested one. */
 function checked(answer: Answer): Answer {
   if (Array.isArray(answer)) return answer.map(checked);
-  if (typeof answer !== "string" || !answer.startsWith("-")) return answer;
-  if (answer.startsWith(`-${WRONG_TYPE}`)) return WRONG_TYPE;
-  throw failure(answer, !answer.includes("may have taken effect"));
+  const error = errorIn(answer);
+  if (error !== null) throw error;
+  return typeof answer === "string" && answer.startsWith("-") ? WRONG_TYPE : answer;
+}
+
+/** Returns the failure that a reply reports; null if it is no error, or a `WRONGTYPE`. */
+export function errorIn(answer: Answer): DenamoError | null {
+  if (typeof answer !== "string" || !answer.startsWith("-") || answer.startsWith(`-${WRONG_TYPE}`)) {
+    return null;
+  }
+  return failure(answer, !answer.includes("may have taken effect"));
 }
 
 /** The index of the node with a name such as `node3.invalid`. */

@@ -8,7 +8,7 @@ import { DenamoError } from "../../net/client/errors.ts";
 import type { GetResult } from "../../net/client/results.ts";
 import type { TransactionScope } from "../../net/client/transaction.ts";
 import { asPlainCall, type AtomicCaller, textsOf } from "./atomic_caller.ts";
-import { type AtomicVerb, type ClientOperation, WRITTEN } from "./checkers/history.ts";
+import { type AtomicVerb, type ClientOperation, type History, WRITTEN } from "./checkers/history.ts";
 import { typeOf, uniqueValue } from "./plans/key_types.ts";
 import type { PlannedPart } from "./plans/plan.ts";
 import { REDIS_TIMEOUT_MS } from "./redis_strings.ts";
@@ -34,7 +34,7 @@ export class TransactionCaller {
   async call(parts: readonly NamedPart[], options: TransactionOptions = {}): Promise<ClientOperation> {
     const { history } = this.atomic;
     const transaction = history.operations.length;
-    const usable = parts.map((part) => this.#isExhausted(part) ? { key: part.key, isChecked: true } : part);
+    const usable = parts.map((part) => usablePart(part, history));
     const calls = usable.map((part) => this.#begin(part, transaction, options));
     try {
       if (usable.some(({ isChecked, write }) => isChecked || write)) await this.#commit(calls, options);
@@ -77,29 +77,16 @@ export class TransactionCaller {
 
   #begin(part: NamedPart, transaction: number, { isFinal = false }: TransactionOptions): ClientOperation {
     const { name: client, history } = this.atomic;
-    const { key, isChecked, write, ttlMs } = part;
+    const { key, isChecked, ttlMs } = part;
     const seen = this.atomic.lastSeen(key);
     const verb = verbOf(part);
-    const value = write === "increment"
-      ? `${2 ** this.#countIncrements(key)}`
-      : write === "set"
-      ? uniqueValue(key, history.operations.length)
-      : null;
+    const value = valueOf(part, history);
     return history.begin({
       ...{ client, kind: "atomic", verb, key, value, timeoutMs, isFinal, quorum: 1, transaction },
       ...(ttlMs !== undefined && { ttlMs }),
       ...(isChecked && { context: seen?.id ?? null, expected: seen?.expected ?? [null] }),
       ...(typeOf(key) === "shared" && asPlainCall(verb, value)),
     });
-  }
-
-  #countIncrements(key: string): number {
-    return this.atomic.history.operations.filter((call) => call.key === key && call.verb === "increment")
-      .length;
-  }
-
-  #isExhausted({ key, write }: NamedPart): boolean {
-    return write === "increment" && this.#countIncrements(key) >= MAX_INCREMENTS;
   }
 
   async #read(calls: readonly ClientOperation[]): Promise<void> {
@@ -132,6 +119,22 @@ export class TransactionCaller {
       else history.fail(call, { definite: true, message: "a check has failed" });
     }
   }
+}
+
+/** Returns the part, or only a check of its key if it would increment a tally that is full. */
+export function usablePart(part: NamedPart, history: History): NamedPart {
+  const isExhausted = part.write === "increment" && countIncrements(part.key, history) >= MAX_INCREMENTS;
+  return isExhausted ? { key: part.key, isChecked: true } : part;
+}
+
+/** Returns the unique value or amount that a part writes if it is the next call of the history; null for none. */
+export function valueOf({ key, write }: NamedPart, history: History): string | null {
+  if (write === "increment") return `${2 ** countIncrements(key, history)}`;
+  return write === "set" ? uniqueValue(key, history.operations.length) : null;
+}
+
+function countIncrements(key: string, { operations }: History): number {
+  return operations.filter((call) => call.key === key && call.verb === "increment").length;
 }
 
 /** Adds the set or the delete that a call records, if any, to a transaction. */

@@ -16,27 +16,45 @@ import { WRONG_TYPE } from "./redis_model.ts";
 export function refusalsHaveCauses(
   { operations, clockErrorMs = 0 }: Pick<Evidence, "operations" | "clockErrorMs">,
 ): Violation[] {
-  return atomicCallsByKey(operations).flatMap((calls) => {
-    const writes = calls.filter((call) => call.outcome !== "failed" && !isRead(call) && !isQuiet(call));
-    return calls.filter((call) => isQuiet(call) || call.hasFailedCheck).flatMap((refused) => {
-      if (isRead(refused) && !refused.hasFailedCheck) return [];
-      const seen = refused.verb === "WATCH" ? refused : calls.find(({ id }) => id === refused.context);
-      if (seen === undefined) return [];
-      const isCause = (write: ClientOperation) => {
-        const { startMs, endMs, outcome, ttlMs } = write;
-        if (startMs > refused.endMs) return false;
-        if (outcome !== "ok" || write !== seen && endMs > seen.startMs) return true;
-        return typeof ttlMs === "number" && startMs + ttlMs - clockErrorMs <= refused.endMs &&
-          endMs + ttlMs + clockErrorMs >= seen.startMs;
-      };
-      if (writes.some(isCause)) return [];
-      return [{
-        checker: "a call is refused although nobody wrote",
-        key: refused.key,
-        detail: describe(refused),
-      }];
-    });
-  });
+  const causeless = new Set(
+    atomicCallsByKey(operations).flatMap((calls) => {
+      const writes = calls.filter((call) => call.outcome !== "failed" && !isRead(call) && !isQuiet(call));
+      return calls.filter(isRefused).filter((refused) => {
+        const seen = refused.verb === "WATCH" ? refused : calls.find(({ id }) => id === refused.context);
+        return seen !== undefined &&
+          !writes.some((write) => mayHaveCaused(write, seen, refused, clockErrorMs));
+      });
+    }),
+  );
+  // A write of any one watched key explains why EXEC has answered nil.
+  const explained = new Set(
+    operations.filter((call) => call.hasBrokenWatch && !causeless.has(call)).map(({ transaction }) =>
+      transaction
+    ),
+  );
+  return [...causeless].filter(({ transaction }) => !explained.has(transaction)).map((refused) => ({
+    checker: "a call is refused although nobody wrote",
+    key: refused.key,
+    detail: describe(refused),
+  }));
+}
+
+function isRefused(call: ClientOperation): boolean {
+  return call.hasFailedCheck === true || call.hasBrokenWatch === true || isQuiet(call) && !isRead(call);
+}
+
+/** Whether a write, or the expiry of its value, may have changed the key between the calls `seen` and `refused`. */
+function mayHaveCaused(
+  write: ClientOperation,
+  seen: ClientOperation,
+  refused: ClientOperation,
+  clockErrorMs: number,
+): boolean {
+  const { startMs, endMs, outcome, ttlMs } = write;
+  if (startMs > refused.endMs) return false;
+  if (outcome !== "ok" || write !== seen && endMs > seen.startMs) return true;
+  return typeof ttlMs === "number" && startMs + ttlMs - clockErrorMs <= refused.endMs &&
+    endMs + ttlMs + clockErrorMs >= seen.startMs;
 }
 
 /**

@@ -35,6 +35,15 @@ export type AtomicVerb = (typeof ATOMIC_VERBS)[number];
  */
 export const WRITTEN = "written";
 
+/**
+ * The forms in which a Redis client sends a transaction: as one command such as MSET, as a MULTI, as a MULTI after
+ * WATCH, as a script that declares its keys, or as a script that does not.
+ */
+export const REDIS_FORMS = ["command", "MULTI", "WATCH", "script", "undeclared"] as const;
+
+/** One of {@link REDIS_FORMS}. */
+export type RedisForm = (typeof REDIS_FORMS)[number];
+
 /** What a Redis client knows about a command that it sent but that got no response. */
 export interface Unanswered {
   /** The index of the node to which the command was sent. */
@@ -48,6 +57,11 @@ export interface Unanswered {
    * cluster at some time after the connection was opened.
    */
   readonly hasServed: boolean;
+  /**
+   * For a command in a pipeline: how many turns may pass until its own has ended. Each turn has a deadline of its own.
+   * Default: 1.
+   */
+  readonly turns?: number;
 }
 
 /** The options of `list`. `from` is inclusive and `to` is exclusive, in both directions. */
@@ -91,6 +105,15 @@ export interface ClientOperation {
   readonly transaction?: number;
   /** Whether the call's transaction was refused because of the check of this key. */
   hasFailedCheck?: boolean;
+  /** Whether this key was watched, and EXEC has answered nil. That does not say which watched key has changed. */
+  hasBrokenWatch?: boolean;
+  /** Set if the call's transaction went through the Redis port: the form in which it was sent. */
+  readonly via?: RedisForm;
+  /**
+   * Set if the call's transaction was sent in a pipeline with others: the id of the pipeline's first call. The ids of
+   * its calls rise in the order in which they were sent.
+   */
+  readonly pipeline?: number;
   /** The key, or the tag of a listing. */
   readonly key: string;
   /** The value that the call writes, or null if it writes none. No two puts of a history write the same value. */
@@ -193,6 +216,8 @@ export type Call =
       | "verb"
       | "expected"
       | "transaction"
+      | "via"
+      | "pipeline"
       | "query"
       | "earlier"
     >
@@ -277,6 +302,8 @@ function termsOf(operation: ClientOperation): string {
   const { context, asked, sloppy, saidSloppy, ttlMs, hasBadContext, query, earlier } = operation;
   const terms = [
     ...(operation.transaction === undefined ? [] : [`in transaction ${operation.transaction}`]),
+    ...(operation.via === undefined ? [] : [`via ${operation.via}`]),
+    ...(operation.pipeline === undefined ? [] : [`in pipeline ${operation.pipeline}`]),
     ...(query === undefined ? [] : [`listing ${JSON.stringify({ ...query, after: earlier?.lastKey })}`]),
     ...(asked > 0 ? ["replacing all"] : context === null ? [] : [`having read #${context}`]),
     ...(hasBadContext ? ["with a bad context"] : []),

@@ -3,6 +3,7 @@
  * it infers from the replies which transaction must precede which, and reports a cycle of such dependencies:
  *
  * - A transaction that has ended precedes every one that begins later.
+ * - An acknowledged transaction of a pipeline precedes those that were sent after it.
  * - Values are unique, so a read names its writer, which precedes it.
  * - Any other write of that key precedes the writer, or follows the read. Once the graph excludes one of the two, the
  *   other becomes an edge. A checked write is also a read, so this orders the versions of a key as Elle's appends do.
@@ -100,6 +101,7 @@ class SerialOrder {
   /** Adds edges until no more follow. Returns the first contradiction, or null. */
   infer(): Violation | null {
     const graph = this.#graph;
+    this.#orderPipelines();
     for (let known = -1; known < graph.edgeCount + this.#happened.size;) {
       known = graph.edgeCount + this.#happened.size;
       for (const transaction of this.#happened) {
@@ -128,6 +130,18 @@ class SerialOrder {
     return this.#writersOf(key, value).every((source) =>
       source.startMs > endMs || acknowledged.some((writer) => this.#replaces(writer, source))
     );
+  }
+
+  /** A transaction in doubt may take effect after the next ones of its pipeline, unless they write its keys. */
+  #orderPipelines(): void {
+    const lastAcknowledged = new Map<number, TransactionFacts>();
+    for (const transaction of this.transactions) {
+      const [call] = transaction.calls;
+      if (call?.pipeline === undefined) continue;
+      const earlier = lastAcknowledged.get(call.pipeline);
+      if (earlier !== undefined) this.#graph.add(earlier, "was sent in one pipeline before", transaction);
+      if (call.outcome === "ok") lastAcknowledged.set(call.pipeline, transaction);
+    }
   }
 
   #writersOf(key: string, value: string | null): TransactionFacts[] {
@@ -172,13 +186,20 @@ class SerialOrder {
     }
   }
 
-  /** Guarantee 5: a transaction in doubt precedes each acknowledged write of its keys that began after its failure. */
+  /**
+   * Guarantee 5: a transaction in doubt precedes each acknowledged write of its keys that began after its failure, or
+   * that follows it in its pipeline.
+   */
   #orderDoubt(transaction: TransactionFacts): void {
     const [call] = transaction.calls;
     if (call?.outcome !== "unknown") return;
     for (const key of transaction.writes.keys()) {
       for (const writer of this.#writers.get(key)!) {
-        const isLater = writer.calls[0]?.outcome === "ok" && writer.startMs >= harmlessFromMs(call);
+        const [other] = writer.calls;
+        if (other?.outcome !== "ok") continue;
+        const isBehind = call.pipeline !== undefined && other.pipeline === call.pipeline &&
+          other.id > call.id;
+        const isLater = isBehind || writer.startMs >= harmlessFromMs(call);
         if (isLater) this.#graph.add(transaction, `failed before ${key} was written by`, writer);
       }
     }

@@ -170,6 +170,57 @@ Deno.test("a check may fail only if its key may have been written, which an abor
   assertEquals([after("ok"), after("unknown"), after("failed")], [0, 0, 1]);
 });
 
+Deno.test("a nil from EXEC needs a write of one of the watched keys", () => {
+  const watching = (key: string, context: number): Part => ({
+    key,
+    verb: "get",
+    context,
+    hasBrokenWatch: true,
+  });
+  const after = (write: Part) => {
+    const operations = historyOf([
+      [0, 1, [read(A, null), read(B, null)]],
+      [2, 3, [write]],
+      [4, 5, [watching(A, 0), watching(B, 1)], "failed"],
+    ]);
+    return refusalsHaveCauses({ operations }).length > 0;
+  };
+  assertEquals([after(set(A, "a1")), after(set(B, "b1")), after(set("account3", "c1"))], [
+    false,
+    false,
+    true,
+  ]);
+});
+
+Deno.test("an acknowledged command precedes the later ones of its pipeline", () => {
+  const seeing = (a: string, b: string, outcome: CallOutcome, pipeline: Partial<Part> = { pipeline: 2 }) =>
+    judge(
+      FIRST,
+      [2, 8, [{ ...set(A, "a2"), ...pipeline }], outcome],
+      [2, 9, [{ ...set(B, "b2"), ...pipeline }]],
+      [3, 4, [read(A, a), read(B, b)]],
+      [10, 11, [read(A, "a2")]],
+    );
+  assertEquals([seeing("a2", "b1", "ok"), seeing("a1", "b2", "ok")], [[], CYCLE]);
+  assertEquals([seeing("a1", "b2", "unknown"), seeing("a1", "b2", "ok", {})], [[], []]);
+});
+
+Deno.test("a command in doubt does not undo a later write of its pipeline", () => {
+  const ending = (value: string) =>
+    judge(
+      [2, 8, [{ ...set(A, "a1"), pipeline: 0 }], "unknown"],
+      [2, 9, [{ ...set(A, "a2"), pipeline: 0 }]],
+      [10, 11, [read(A, value)]],
+    );
+  assertEquals([ending("a2"), ending("a1")], [[], CYCLE]);
+});
+
+Deno.test("the reply to INCRBY says which increments came before it", () => {
+  const adding = (first: string, second: string) =>
+    judge([0, 9, [{ ...add(1), values: [first] }]], [0, 9, [{ ...add(2), values: [second] }]]);
+  assertEquals([adding("1", "3"), adding("3", "2"), adding("1", "2")], [[], [], CYCLE]);
+});
+
 Deno.test("in the end, no key may be held, and no ledger may be long", () => {
   const findings = (heldKeys: readonly string[], ledgerEntries: number) =>
     transactionsLeaveNothing({ ending: { leftovers: { heldKeys, ledgerEntries } } }).map(({ checker }) =>

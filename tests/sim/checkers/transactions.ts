@@ -68,8 +68,11 @@ function join(calls: readonly ClientOperation[], operations: readonly ClientOper
     if (typeOf(key) === "account") {
       if (read !== undefined) reads.set(key, read);
       if (write !== undefined) writes.set(key, write);
-    } else if (verb === "increment") amounts.set(key, BigInt(value!));
-    else if (read !== undefined) sums.set(key, BigInt(read ?? 0));
+    } else if (verb === "increment") {
+      amounts.set(key, BigInt(value!));
+      // INCRBY replies with the new sum.
+      if (call.values.length > 0) sums.set(key, BigInt(call.values[0]!) - BigInt(value!));
+    } else if (read !== undefined) sums.set(key, BigInt(read ?? 0));
   }
   const { startMs, endMs, outcome } = calls[0]!;
   const doneMs = outcome === "ok" ? endMs : firstSeenMs(calls, operations);

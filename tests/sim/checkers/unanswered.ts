@@ -4,7 +4,8 @@
  * simulator's log of injected faults, and never on what a node reports about itself.
  *
  * - A command may run until the node's deadline, which counts from the command's arrival. The client may have given up
- *   earlier, or the node may have crashed after forwarding the command.
+ *   earlier, or the node may have crashed after forwarding the command. In a pipeline, the deadline counts from the
+ *   command's turn.
  * - A command does not carry the time at which it was sent. It can therefore run late if it is delayed by a fault that
  *   the node cannot detect.
  * - A node must detect a long pause, and the loss of contact with a majority. A command that one of these faults
@@ -34,7 +35,7 @@ export function judgeUnanswered(
   { members }: { readonly members: number },
 ): Partial<Pick<ClientOperation, "outcome" | "lateUntilMs">> {
   if (unanswered === undefined) return {};
-  const { node, waitedMs, end, hasServed } = unanswered;
+  const { node, waitedMs, end, hasServed, turns = 1 } = unanswered;
   const sentMs = endMs - waitedMs;
   const healedMs = faultLog.find(({ what }) => what === "everything heals")?.atMs ?? Infinity;
   const faults = faultLog.flatMap(({ fault, atMs }) =>
@@ -62,7 +63,7 @@ export function judgeUnanswered(
   const holdsAllTheWay = ({ atMs, lastsMs }: Fault) => atMs <= sentMs && atMs + lastsMs >= arrivalMs;
   if (holds.filter(holdsAllTheWay).some(isNoticed)) return {};
   const rates = lasting.filter(({ kind }) => kind === "clock-drift").map(({ amount }) => amount);
-  return { lateUntilMs: arrivalMs + LIMITS.defaultDeadlineMs / Math.min(1, ...rates) };
+  return { lateUntilMs: arrivalMs + turns * LIMITS.defaultDeadlineMs / Math.min(1, ...rates) };
 }
 
 /**

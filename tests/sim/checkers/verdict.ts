@@ -5,6 +5,7 @@
 
 import type { Violation } from "./checkers.ts";
 import { explainRun } from "./explain.ts";
+import type { ClientOperation } from "./history.ts";
 import { isScript } from "./redis_model.ts";
 import type { KindName } from "../plans/kinds.ts";
 import type { Plan } from "../plans/plan.ts";
@@ -69,12 +70,17 @@ export function verdictOf(report: Report): HistoryVerdict {
     ...injected,
     ...figures,
     ...report.waits,
-    [SCRIPTS]: report.operations.filter(({ verb, outcome }) => isScript(verb) && outcome === "ok").length,
+    [SCRIPTS]: report.operations.filter((call) => beginsScript(call) && call.outcome === "ok").length,
     [LATE_RETRIES]: lateRetries,
     [UNDECIDED]: report.undecided,
     [countOfKind(plan.kind ?? "mixed")]: 1,
   };
   return { seed: plan.seed, violations, explained, counts, traceHash, events, simulatedMs };
+}
+
+/** Whether a call is a script on one key, or the first part of a script on several. */
+function beginsScript({ id, verb, via, transaction }: ClientOperation): boolean {
+  return isScript(verb) || id === transaction && (via === "script" || via === "undeclared");
 }
 
 /** Runs the history that a plan describes, and checks it. Never rejects: an exception becomes a violation. */

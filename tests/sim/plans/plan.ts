@@ -8,7 +8,7 @@ import type { Tuning } from "../../../actors/node/tuning.ts";
 import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../storage/env/simulated/faults.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { DEFAULT_ENGINE, type EngineName } from "../../../storage/engine/engines.ts";
-import type { AtomicVerb, ListQuery } from "../checkers/history.ts";
+import type { AtomicVerb, ListQuery, RedisForm } from "../checkers/history.ts";
 import { drawWorkload, FOR_MS, FOUNDING_MS, withGraves } from "./draw_calls.ts";
 import { drawPlanFaults, MIN_TO_LOSE } from "./draw_faults.ts";
 import { withHabits } from "./habits.ts";
@@ -39,6 +39,13 @@ export interface PlannedCall {
   readonly parts?: readonly PlannedPart[];
   /** Whether the transaction is a function for `transact`, which reads the checked keys, and cannot increment. */
   readonly isFunction?: boolean;
+  /**
+   * Sends the transaction through the Redis port, in this form. A checked key is then read by the transaction itself,
+   * or else watched, so `WATCH` needs at least one.
+   */
+  readonly via?: RedisForm;
+  /** Whether the call is sent in one pipeline with the previous one, if both have a `via` other than `WATCH`. */
+  readonly isPipelined?: boolean;
   /** The command or method to call, if `kind` is "atomic". */
   readonly verb?: AtomicVerb;
   /** Whether a compare-and-set deletes the key. */

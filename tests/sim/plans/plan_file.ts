@@ -18,7 +18,7 @@ import {
 import { type Fault, faultSchema } from "../../../storage/env/simulated/faults.ts";
 import { ENGINES } from "../../../storage/engine/engines.ts";
 import { counted } from "../../../cli/common/paint.ts";
-import { ATOMIC_VERBS } from "../checkers/history.ts";
+import { ATOMIC_VERBS, REDIS_FORMS } from "../checkers/history.ts";
 import { KEY_TYPES } from "./key_types.ts";
 import { KIND_NAMES } from "./kinds.ts";
 import { callsOf, keysUsedBy, type Plan } from "./plan.ts";
@@ -87,6 +87,8 @@ const plan = exact({
         kind: oneOf("get", "put", "del", "add", "list", "expire", "atomic", "transaction"),
         parts: optional(list(part, 1_000)),
         isFunction: optional(flag),
+        via: optional(oneOf(...REDIS_FORMS)),
+        isPipelined: optional(flag),
         verb: optional(oneOf(...ATOMIC_VERBS)),
         deletes: optional(flag),
         query: optional(
@@ -160,6 +162,9 @@ export function readPlan(text: string): Plan {
       }
       if (calls.some(({ kind, parts }) => kind === "transaction" && (!parts?.length || !read.types))) {
         throw new Error("a transaction needs parts, and a plan with types");
+      }
+      if (calls.some(({ via, parts }) => via === "WATCH" && !parts?.some(({ isChecked }) => isChecked))) {
+        throw new Error("a transaction via WATCH needs a checked part");
       }
       if (key !== undefined) throw new Error(`key ${key} of ${read.keys} keys`);
     }

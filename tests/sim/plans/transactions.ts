@@ -5,7 +5,7 @@
 
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import type { AtomicVerb } from "../checkers/history.ts";
+import type { AtomicVerb, RedisForm } from "../checkers/history.ts";
 import { atomicCalls, type DrawnCall, drawRoundMs, drawStartMs, plainCalls } from "./atomic_calls.ts";
 import { withOneWrongClock } from "./call_options.ts";
 import type { KeyType } from "./key_types.ts";
@@ -30,13 +30,22 @@ const SINGLE_VERBS: readonly AtomicVerb[] = [
   "SETNX",
   "compareAndSet",
 ];
+/** The share of transactions, and of reads of several keys, that go through the Redis port. */
+const REDIS_SHARE = 0.5;
+const FORMS: readonly RedisForm[] = ["command", "MULTI", "script", "undeclared"];
+/** The share of a client's rounds in which it sends a pipeline instead of a transaction and a read. */
+const PIPELINE_SHARE = 0.12;
+/** The fewest and the most requests of a pipeline. Three writes of different keys suffice for a group. */
+const PIPELINE_LENGTHS = [4, 8] as const;
+/** The requests of a pipeline. A MULTI and a script with several keys never join a group, and so divide the others. */
+const PIPELINE_FORMS: readonly RedisForm[] = [...Array<RedisForm>(9).fill("command"), "script", ...FORMS];
 /** Keys share one partition, are listed across partitions, or are not listed. */
 const LAYOUTS = [{ isTagged: true }, { isSpread: true }, { isSpread: true }, {}] as const;
 
 /** How many `overwritten` and how many `shared` keys a history with plain writes has. */
 const MIXED_KEYS = 6;
 
-/** Replaces the calls of a plan with transactions, single atomic calls, plain reads and listings. */
+/** Replaces the calls of a plan with transactions, pipelines, single atomic calls, plain reads and listings. */
 export function withTransactions(plan: Plan, random: SimulatedRandom): Plan {
   const isExpiring = random.chance(EXPIRING);
   const faults = isExpiring ? withOneWrongClock(plan, random.fork("clock")) : plan.faults;
@@ -46,12 +55,13 @@ export function withTransactions(plan: Plan, random: SimulatedRandom): Plan {
   const clients = inRounds({ ...plan, faults }, random, () => {
     const keys = sample(accounts, KEYS_PER_ROUND, random);
     const tally = random.integer(TALLIES);
-    return (own) => [
-      ...own.chance(0.75)
-        ? drawTransaction(keys, tally, isExpiring, own)
-        : onKey(own.pick(keys), atomicCalls(own.pick(SINGLE_VERBS), "account", isExpiring, own)),
-      drawRead([...keys, tally], layout.isTagged || layout.isSpread, own),
-    ];
+    return (own) =>
+      own.chance(PIPELINE_SHARE) ? drawPipeline(own.chance(0.5) ? keys : accounts, tally, own) : [
+        ...own.chance(0.75)
+          ? drawTransaction(keys, tally, isExpiring, own)
+          : onKey(own.pick(keys), atomicCalls(own.pick(SINGLE_VERBS), "account", isExpiring, own)),
+        drawRead([...keys, tally], layout.isTagged || layout.isSpread, own),
+      ];
   });
   return {
     ...plan,
@@ -135,12 +145,46 @@ function drawTransaction(
     const ttlMs = Math.round(TTL_MS[0] * (TTL_MS[1] / TTL_MS[0]) ** random.next());
     return { key, write, ...(random.chance(checkedShare) && { isChecked: true }), ...(expires && { ttlMs }) };
   });
+  const withTally = random.chance(0.5) ? [...parts, { key: tally, write: "increment" } as const] : parts;
+  if (random.chance(REDIS_SHARE)) return [drawRedisTransaction(parts, withTally, random)];
   if (random.chance(0.2)) return [{ ...transactionOf(parts), isFunction: true }];
   const checked = parts.filter(({ isChecked }) => isChecked).map(({ key }) => ({ key }));
   return [
     ...checked.length > 0 && random.chance(0.9) ? [transactionOf(checked)] : [],
-    transactionOf(random.chance(0.5) ? [...parts, { key: tally, write: "increment" }] : parts),
+    transactionOf(withTally),
   ];
+}
+
+function drawRedisTransaction(
+  accounts: readonly PlannedPart[],
+  parts: readonly PlannedPart[],
+  random: SimulatedRandom,
+): KeyedCall {
+  const mayWatch = parts.some(({ isChecked }) => isChecked);
+  const via = mayWatch && random.chance(0.35) ? "WATCH" : random.pick(FORMS);
+  if (via !== "command") return { ...transactionOf(parts), via };
+  const write = random.chance(0.2) ? "delete" : "set";
+  return { ...transactionOf(accounts.map(({ key }) => ({ key, write }))), via };
+}
+
+/** Draws reads and writes, mostly of single keys. Some pipelines only read. */
+function drawPipeline(accounts: readonly number[], tally: number, random: SimulatedRandom): KeyedCall[] {
+  const [fewest, most] = PIPELINE_LENGTHS;
+  const readShare = random.pick([0.2, 0.4, 0.6, 1]);
+  return Array.from({ length: fewest + random.integer(most - fewest + 1) }, (_, at) => {
+    const keys = sample(accounts, random.chance(0.2) ? 2 : 1, random);
+    const write = random.chance(0.15) ? "delete" : "set";
+    const isChecked = keys.length === 1 && random.chance(0.4);
+    const isRead = random.chance(readShare);
+    const parts = random.chance(0.1)
+      ? [{ key: tally, ...(!isRead && { write: "increment" } as const) }]
+      : keys.map((key): PlannedPart => isRead ? { key } : { key, write, ...(isChecked && { isChecked }) });
+    return {
+      ...transactionOf(parts),
+      via: random.pick(PIPELINE_FORMS),
+      ...(at > 0 && { isPipelined: true }),
+    };
+  });
 }
 
 function drawMixedTransaction(overwritten: number, shared: number, random: SimulatedRandom): KeyedCall[] {
@@ -165,7 +209,8 @@ function drawRead(
 ): KeyedCall {
   const key = random.pick(keys);
   if (random.chance(0.5)) {
-    return transactionOf(sample(keys, random.pick([2, 3, 4]), random).map((key) => ({ key })));
+    const read = transactionOf(sample(keys, random.pick([2, 3, 4]), random).map((key) => ({ key })));
+    return random.chance(REDIS_SHARE) ? { ...read, via: random.pick(["command", ...FORMS]) } : read;
   }
   return isListed && random.chance(0.3)
     ? { key, kind: "list" }

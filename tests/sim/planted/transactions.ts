@@ -6,7 +6,9 @@
  */
 
 import { HeldKeys } from "../../../actors/coordinator/atomic/held_keys.ts";
+import { LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
 import { Messenger } from "../../../actors/coordinator/common/messenger.ts";
+import { pauseUntil } from "../../../actors/coordinator/common/operation.ts";
 import { isReadOnly } from "../../../actors/dynamo/atomic/change.ts";
 import * as finishModule from "../../../actors/dynamo/atomic/finish.ts";
 import * as leaderModule from "../../../actors/dynamo/atomic/leader.ts";
@@ -20,6 +22,9 @@ import * as attemptModule from "../../../actors/dynamo/transaction/attempt.ts";
 import { CoordinatorRun } from "../../../actors/dynamo/transaction/coordinator_run.ts";
 import * as endingModule from "../../../actors/dynamo/transaction/ending.ts";
 import * as keyPagesModule from "../../../actors/key_lister/key_pages.ts";
+import * as bulkLoadModule from "../../../net/redis/keys/bulk_load.ts";
+import { Grouping } from "../../../net/redis/ordering/grouping.ts";
+import { decodeUtf8 } from "../../../storage/util/bytes.ts";
 import { substitute, substituteIn, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import type { KeyType } from "../plans/key_types.ts";
 import type { PlannedCall, PlannedPart } from "../plans/plan.ts";
@@ -140,6 +145,47 @@ const SET_BETWEEN_PREPARES: WrittenPlan = {
   ),
   isTagged: true,
 };
+
+/** In each round, two scripts at different nodes replace the same two keys, and return what they have replaced. */
+const RACING_SCRIPTS = planFor([2, 2, "account"], () =>
+  times(8).map((round) => ({
+    ...transaction(
+      round * 1_000,
+      ...times(2).map((key) => ({ key, isChecked: true, write: "set" } as const)),
+    ),
+    via: "script",
+  })));
+
+/** In each round, a pipeline sets three keys. Another client reads them while the first write is delayed. */
+const READ_DURING_PIPELINE = planFor(
+  [2, 3, "account"],
+  (client) =>
+    times(3).flatMap((round) =>
+      client === 0
+        ? times(3).map((key) => ({ ...sets(round * 1_000, key), via: "command", isPipelined: key > 0 }))
+        : transaction(round * 1_000 + 20, ...times(3).map((key) => ({ key })))
+    ),
+);
+
+/** Delays the writes of the first key on their way to its leader. */
+function delayFirstKey(): void {
+  substituteMethod(LeaderRouter.prototype, "route", (route) =>
+    function* (this: LeaderRouter, call, begunAt) {
+      const isDelayed = decodeUtf8(call.key) === "account0" && !isReadOnly(call.change);
+      if (isDelayed) yield* pauseUntil(this.messenger.now() + 50);
+      return yield* route.call(this, call, begunAt);
+    });
+}
+
+/** A pipeline sets three keys, and reads each one after its write. */
+const READS_OWN_WRITES = planFor(
+  [1, 3, "account"],
+  () =>
+    times(3).flatMap((round) =>
+      times(3).flatMap((key) => [sets(round * 1_000, key), transaction(round * 1_000, { key })])
+        .map((call, at) => ({ ...call, via: "command", isPipelined: at > 0 }))
+    ),
+);
 
 /** Makes every node lead its own calls, keeps intents from one owner, and delays the prepare of each second key. */
 function hideIntents(): void {
@@ -320,5 +366,45 @@ export const TRANSACTION_BUGS: readonly Bug[] = [
       substitute(conflictsModule, ({ expiresAt }) => ({
         expiresAt: (object) => intentModule.findIntent(object.siblings) ? Infinity : expiresAt(object),
       })),
+  },
+  {
+    name: "a computed prepare ignores what was read",
+    breaks: "two scripts replace the same value (lost update)",
+    plan: RACING_SCRIPTS,
+    plant: () =>
+      substituteMethod(
+        attemptModule.Attempt.prototype,
+        "prepare",
+        (prepare) =>
+          function (this: attemptModule.Attempt) {
+            const { host } = this;
+            const { change } = Object.getPrototypeOf(host) as typeof host;
+            host.change = (key, sent, ...rest) =>
+              change.call(
+                host,
+                key,
+                host.compute && sent.kind === "part" ? { ...sent, checks: [] } : sent,
+                ...rest,
+              );
+            return prepare.call(this);
+          },
+      ),
+  },
+  {
+    name: "every pipeline counts as a bulk load",
+    breaks: "a reader sees a later write of a pipeline, and then misses an earlier one",
+    plan: READ_DURING_PIPELINE,
+    arrange: delayFirstKey,
+    plant: () => substitute(bulkLoadModule, () => ({ isBulk: () => true })),
+  },
+  {
+    name: "a group runs its commands in reverse",
+    breaks: "a read misses the write before it in its pipeline",
+    plan: READS_OWN_WRITES,
+    plant: () =>
+      substituteMethod(Grouping.prototype, "run", (run) =>
+        async function (this: Grouping, members) {
+          return (await run.call(this, members.toReversed())).toReversed();
+        }),
   },
 ];

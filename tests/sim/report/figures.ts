@@ -2,6 +2,7 @@
 
 import type { Cluster } from "../../../net/test_cluster/cluster.ts";
 import { nodeName } from "../../../net/test_cluster/instruments/indexes.ts";
+import { isRead } from "../checkers/atomic_effects.ts";
 import type { Evidence, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import { countJudgedOverwrites } from "../checkers/overwrites.ts";
@@ -19,12 +20,18 @@ export const REDIS_FIGURES = ["silent nodes left", "connections lost", "sent aga
 /** The counts of successful listings, of continued listings, and of writes that used a context from a listing. */
 export const LIST_FIGURES = ["listings", "cursors passed on", "listed contexts"] as const;
 
-/** The counts of transactions that have committed, have read one instant, have failed a check, or ended in doubt. */
+/**
+ * The counts of transactions that have committed, have read one instant, have failed a check, or ended in doubt. Then
+ * those that have committed through the Redis port, have got nil from EXEC, or have succeeded in a pipeline.
+ */
 export const TRANSACTION_FIGURES = [
   "commits",
   "snapshot reads",
   "failed checks",
   "commits in doubt",
+  "Redis commits",
+  "broken watches",
+  "pipelined",
 ] as const;
 
 /** The events that need several nodes per machine. Each is counted at most once per history. */
@@ -151,10 +158,13 @@ function countTransactions(
   const count = (isIn: (part: ClientOperation) => boolean) =>
     new Set(parts.filter(isIn).map(({ transaction }) => transaction)).size;
   return {
-    commits: count(({ verb, outcome }) => verb !== "get" && outcome === "ok"),
-    "snapshot reads": count(({ verb, expected, outcome }) => verb === "get" && !expected && outcome === "ok"),
+    commits: count((part) => !isRead(part) && part.outcome === "ok"),
+    "snapshot reads": count((part) => isRead(part) && !part.expected && part.outcome === "ok"),
     "failed checks": count(({ hasFailedCheck = false }) => hasFailedCheck),
-    "commits in doubt": count(({ verb, outcome }) => verb !== "get" && outcome === "unknown"),
+    "commits in doubt": count((part) => !isRead(part) && part.outcome === "unknown"),
+    "Redis commits": count((part) => part.via !== undefined && !isRead(part) && part.outcome === "ok"),
+    "broken watches": count(({ hasBrokenWatch = false }) => hasBrokenWatch),
+    pipelined: count(({ pipeline, outcome }) => pipeline !== undefined && outcome === "ok"),
   };
 }
 
