@@ -2,18 +2,16 @@
  * Serves the commands on keys, whose functions are in `../datatypes/`. `../keys/atomic_run.ts` decides where they run.
  */
 
-import { redisTypeOf } from "../../../storage/collections/key_value.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import type { Commands, RedisCommand } from "../client/resp_command.ts";
 import { type Arguments, word } from "../datatypes/arguments.ts";
 import { type DataCommand, type DataCommands, keysOf } from "../datatypes/command.ts";
-import { conflictError, type FoundValue } from "../datatypes/key_space.ts";
-import { bulk, type RedisReply, ReplyError, WRONG_TYPE } from "../datatypes/reply.ts";
+import { bulk, type RedisReply } from "../datatypes/reply.ts";
 import { runAtomically } from "../keys/atomic_run.ts";
 import { runKeyByKey } from "../keys/key_by_key.ts";
 import { checkKeys, type KeyCommand } from "../keys/plan.ts";
 import { maySplit, prefersSplit } from "../keys/splitting.ts";
-import { inSteps, readAs } from "../keys/store.ts";
+import { inSteps, readAs, replyToGet } from "../keys/store.ts";
 
 /** Wraps the pure data commands as commands of the Redis port. */
 export function served(commands: DataCommands): Commands {
@@ -44,13 +42,6 @@ async function runAlone(client: CommandClient, call: KeyCommand): Promise<RedisR
 
 const GET = [[bulk("get")]];
 
-/** A fast path for GET, which is the most frequent command. */
 function get(client: CommandClient, [key]: Arguments): Promise<RedisReply> {
   return readAs(client, key!, replyToGet, GET);
-}
-
-function replyToGet(found: FoundValue | null): RedisReply {
-  if (found === null) return null;
-  if (found.hasConflict) return conflictError();
-  return redisTypeOf(found) === "string" ? found.value : new ReplyError(WRONG_TYPE);
 }

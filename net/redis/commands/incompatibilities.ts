@@ -24,7 +24,7 @@ const MAX_ERROR_BYTES = 128;
 const REASONS: readonly (readonly [RegExp, Incompatibility["reason"]])[] = [
   [/^ERR unknown (sub)?command '/, "unsupported"],
   [
-    /^(ERR|EXECABORT) .*(several keys|other keys|all keys and|transactions begin once)|^CROSSSLOT /,
+    /^(ERR|EXECABORT) .*(at most \d+ keys|other keys|all keys and|transactions begin once)|^CROSSSLOT /,
     "several-keys",
   ],
   [/^ERR Unknown Redis command called from script/, "script-command"],

@@ -52,7 +52,7 @@ function beginWatch(client: ControlClient, names: Arguments): RedisReply | Promi
 /** Reserves the memory for one more watched key. Returns why the key cannot be watched, or null. */
 function reserve({ keys, hold }: Watch, name: Uint8Array): ReplyError | null {
   if (keys.size === LIMITS.transactionKeys) {
-    return new ReplyError(`ERR several keys can be watched only up to a limit of ${LIMITS.transactionKeys}`);
+    return new ReplyError(`ERR a connection may watch at most ${LIMITS.transactionKeys} keys`);
   }
   if (keys.size === 0 || hold.tryTake(WATCHED_BYTES + 2 * name.length)) return null;
   return new ReplyError("ERR this node has no memory for more watched keys now");

@@ -183,7 +183,7 @@ export class KeySpace implements WorkMeter {
 }
 
 export const TOO_MANY_KEYS =
-  `several keys can be changed at once only up to a limit of ${LIMITS.transactionKeys}; nothing was changed`;
+  `a command, transaction or script may use at most ${LIMITS.transactionKeys} keys; nothing was changed`;
 
 export function needsTransaction(): StepAborted {
   return new StepAborted("bad-request", NEEDS_TRANSACTION);

@@ -22,7 +22,7 @@ import type { MemoryReservation } from "../../../actors/runtime/memory_budget.ts
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import { clientNumberOf, forEachInSlices } from "../client/scheduling.ts";
-import type { Arguments } from "../datatypes/arguments.ts";
+import { type Arguments, word } from "../datatypes/arguments.ts";
 import { type FoundValue, idOf, TOO_MANY_KEYS } from "../datatypes/key_space.ts";
 import type { EncodedReply, RedisReply } from "../datatypes/reply.ts";
 import { findDataCommand } from "../datatypes/step.ts";
@@ -36,6 +36,7 @@ import {
   encodeStep,
   isBeyondOneKey,
   readAs,
+  replyToGet,
   RequestFailed,
   type StepOptions,
   transact,
@@ -44,11 +45,6 @@ import {
 export interface UnitOptions {
   /** The keys that must not have changed since WATCH. */
   readonly watched?: readonly NamedKey[];
-  /**
-   * Set if the commands need not be atomic, and only want to save time. They must all be divisible, and none may be a
-   * read-only script. If they use only one key, the last ones may be left without a reply.
-   */
-  readonly shortcut?: Shortcut;
   /** Takes the messages of scripts after the commit. By default they are published at once. */
   readonly onMessages?: OnMessages;
 }
@@ -57,7 +53,7 @@ export interface UnitOptions {
 export async function runAtomically(
   client: CommandClient,
   commands: readonly KeyCommand[],
-  { watched = [], shortcut, onMessages }: UnitOptions = {},
+  { watched = [], onMessages }: UnitOptions = {},
 ): Promise<readonly RedisReply[] | null> {
   const keys = await collectKeys(client, commands, watched);
   const hold = client.reservationOf(keys[0]?.key);
@@ -65,19 +61,17 @@ export async function runAtomically(
   try {
     if (keys.length === 1 && areDivisible) {
       const [{ key, database, watched }] = keys as [NamedKey];
-      const options = { database, watched, mayEndEarly: shortcut !== undefined };
-      return await runOnKey(client, key, commands.map(({ words }) => words), options);
+      return await runOnKey(client, key, commands.map(({ words }) => words), { database, watched });
     }
-    // A shortcut runs each read on its own, so that no step is long, and no error affects another command.
-    if (shortcut === undefined && commands.every(({ command }) => !command.isWrite && !command.isScript)) {
+    if (commands.every(({ command }) => !command.isWrite && !command.isScript)) {
       return await readTogether(client, commands, keys, hold);
     }
     // The script of a key that is only read would run after the commit, which is too late to ask for other keys.
     if (areDivisible && commands.every(({ command }) => command.isWrite || !command.isScript)) {
-      return await runSteps(client, commands, keys, hold, shortcut);
+      return await runSteps(client, commands, watched, hold);
     }
   } catch (error) {
-    if (!needsTransaction(error) || shortcut !== undefined) throw error;
+    if (!needsTransaction(error)) throw error;
   }
   return await runComputed(client, commands, keys, hold, onMessages);
 }
@@ -138,38 +132,58 @@ async function readTogether(
   return await runHere(client, found, calls, options);
 }
 
-async function runSteps(
+/**
+ * Runs commands that are all divisible, and of which none is a read-only script, as a transaction with one part for
+ * each key. Returns null if a watched key has changed.
+ *
+ * @param shortcut set if the commands need not be atomic, and only want to save time
+ * @throws {RequestFailed}
+ */
+export async function runSteps(
   client: CommandClient,
   commands: readonly KeyCommand[],
-  keys: readonly NamedKey[],
+  watched: readonly NamedKey[],
   hold: MemoryReservation,
-  shortcut: Shortcut | undefined,
+  shortcut?: Shortcut,
 ): Promise<readonly RedisReply[] | null> {
-  const plan = await planSteps(client, commands);
-  const stepsById = new Map(plan.steps.map((step) => [idOf(step.key, step.database), step]));
-  const steps = keys.map(({ key, database }) => stepsById.get(idOf(key, database)));
-  const parts = keys.map((key, at) => {
-    const fragments = steps[at]?.fragments ?? [];
-    if (!fragments.some(({ of }) => of.command.isWrite)) return partOf(key, [], fragments.length > 0);
-    const step = encodeStep(client, fragments.map(({ words }) => words), true, firstReadBytes(keys.length));
+  const { steps, fragments } = await planSteps(client, commands, watched);
+  const parts = steps.map((step) => {
+    if (!step.fragments.some(({ of }) => of.command.isWrite)) {
+      return partOf(step, [], step.fragments.length > 0);
+    }
+    const change = encodeStep(
+      client,
+      step.fragments.map(({ words }) => words),
+      true,
+      firstReadBytes(steps.length),
+    );
     // A shortcut must not keep its other keys waiting for the permit for long work.
-    if (shortcut === undefined) step.client = clientNumberOf(client);
-    return partOf(key, [step], false);
+    if (shortcut === undefined) change.client = clientNumberOf(client);
+    return partOf(step, [change], false);
   });
-  const calls = commands.map(({ words }) => words);
-  const outcome = await transact(client, { kind: "transaction", parts, shortcut }, hold, calls);
-  if (!outcome.isCommitted) return null;
-  for (const [at, step] of steps.entries()) {
-    if (step === undefined) continue;
-    const result = outcome.parts[at]!;
-    const [answer] = result.answers;
-    if (answer) decodeReplies(answer).forEach((reply, index) => step.fragments[index]!.reply = reply);
-    else await answerReads(client, step, countRead(client, result), hold);
+  if (parts.length > 0) {
+    const calls = commands.map(({ words }) => words);
+    const outcome = await transact(client, { kind: "transaction", parts, shortcut }, hold, calls);
+    if (!outcome.isCommitted) return null;
+    for (const [at, step] of steps.entries()) {
+      const result = outcome.parts[at]!;
+      const [answer] = result.answers;
+      if (answer) decodeReplies(answer).forEach((reply, index) => step.fragments[index]!.reply = reply);
+      else if (isLoneGet(step)) step.fragments[0]!.reply = replyToGet(countRead(client, result));
+      else if (step.fragments.length > 0) await answerReads(client, step, countRead(client, result), hold);
+    }
   }
-  return commands.map((command) => joinReplies(plan.fragments.get(command)!));
+  return commands.map((command) => joinReplies(fragments.get(command)!));
 }
 
-/** Runs the commands on a key that a committed transaction has only read. A failure concerns only its own command. */
+function isLoneGet({ fragments }: KeyStep): boolean {
+  return fragments.length === 1 && word(fragments[0]!.words[0]) === "get";
+}
+
+/**
+ * Runs the commands on a key that a committed transaction has only read. Each runs on its own, so that no step is long,
+ * and a failure affects no other command.
+ */
 async function answerReads(
   client: CommandClient,
   { key, fragments }: KeyStep,

@@ -96,7 +96,7 @@ Deno.test("a script may use keys that it has not declared, for a limited number 
     assertEquals(await client.ask("GET steps"), String(LIMITS.scriptRounds - 1));
 
     const fill = (count: number) => `for i = 1, ${count} do redis.call('incr', 'k' .. i) end return 1`;
-    assertMatch(String(await run(client, fill(LIMITS.transactionKeys + 1))), /^-ERR .*limit of 1000/);
+    assertMatch(String(await run(client, fill(LIMITS.transactionKeys + 1))), /^-ERR .*at most 1000 keys/);
     assertEquals(await run(client, fill(LIMITS.transactionKeys)), 1);
     assertEquals(await client.ask("MGET k1 k1000 k1001"), ["1", "1", null]);
     // The step that finds out that a script needs more keys is no failure.

@@ -93,13 +93,19 @@ export function checkKeys(client: CommandClient, { command, keys }: DataCall): v
   }
 }
 
-/** Plans commands that are all {@link isDivisible}. */
-export async function planSteps(client: CommandClient, commands: readonly KeyCommand[]): Promise<Plan> {
-  const steps = new Map<string, KeyStep>();
+/** Plans commands that are all {@link isDivisible}. A watched key has a step even if no command uses it. */
+export async function planSteps(
+  client: CommandClient,
+  commands: readonly KeyCommand[],
+  watched: readonly NamedKey[] = [],
+): Promise<Plan> {
+  const steps = new Map<string, KeyStep>(
+    watched.map((own) => [idOf(own.key, own.database), { ...own, fragments: [] }]),
+  );
   const fragments = new Map<KeyCommand, Fragment[]>();
   await forEachInSlices(client, commands, (of) => {
     const { words, keys, database } = of;
-    const refusal = refusalOf(words);
+    const refusal = of.command.isWrite ? refusalOf(words) : null;
     const own: Fragment[] = refusal === null ? [] : [{ of, words, reply: refusal }];
     fragments.set(of, own);
     const isWhole = stepKeyOf(of) !== null;

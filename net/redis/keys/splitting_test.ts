@@ -208,7 +208,7 @@ Deno.test("above the limit, what only reads or only overwrites is split, and any
     const client = await connect(0);
     const all = TOO_MANY.join(" ");
     const each = (name: string, rest = "") => TOO_MANY.map((key) => `${name} ${key}${rest}`).join("|");
-    const tooMany = /^-(ERR|EXECABORT) .*limit of 1000; nothing was changed/;
+    const tooMany = /^-(ERR|EXECABORT) .*at most 1000 keys; nothing was changed/;
     for (
       const command of [`MSETNX ${TOO_MANY.join(" 1 ")} 1`, `SUNIONSTORE ${all}`, `EVAL return 1001 ${all}`]
     ) {
@@ -216,7 +216,7 @@ Deno.test("above the limit, what only reads or only overwrites is split, and any
     }
     assertMatch(String(await execute(client, each("INCR"))), tooMany);
     assertMatch(String(await execute(client, `SET {k0} 1|${each("SET", " 1")}`)), tooMany);
-    assertMatch(String(await client.ask(`WATCH ${all}`)), /^-ERR .*limit of 1000/);
+    assertMatch(String(await client.ask(`WATCH ${all}`)), /^-ERR .*at most 1000 keys/);
     assertEquals(await client.pipeline(["UNWATCH", "DBSIZE", `EXISTS ${TOO_MANY.slice(1).join(" ")}`]), [
       "OK",
       0,

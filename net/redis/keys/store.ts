@@ -16,15 +16,21 @@ import type { KvChange, KvClient, KvOutcome, KvTransaction } from "../../../acto
 import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
 import type { MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
 import { Entries } from "../../../storage/collections/entries.ts";
+import { redisTypeOf } from "../../../storage/collections/key_value.ts";
 import { equalBytes } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import type { RedisCommand } from "../client/resp_command.ts";
 import { clientNumberOf } from "../client/scheduling.ts";
 import type { Arguments } from "../datatypes/arguments.ts";
-import { type FoundValue, NEEDS_TRANSACTION, type StepSetting } from "../datatypes/key_space.ts";
+import {
+  conflictError,
+  type FoundValue,
+  NEEDS_TRANSACTION,
+  type StepSetting,
+} from "../datatypes/key_space.ts";
 import { findDataCommand } from "../datatypes/step.ts";
-import { bulk, EncodedReply, ReplyError } from "../datatypes/reply.ts";
+import { bulk, EncodedReply, type RedisReply, ReplyError, WRONG_TYPE } from "../datatypes/reply.ts";
 
 /** Maps a failure code to the first word of its error reply, which clients check. Codes not listed here get `ERR`. */
 const CODES: Partial<Record<Failure["code"], string>> = {
@@ -146,6 +152,13 @@ export function readAs<T>(
       },
     });
   });
+}
+
+/** Answers GET, which is the most frequent command, without running a step. */
+export function replyToGet(found: FoundValue | null): RedisReply {
+  if (found === null) return null;
+  if (found.hasConflict) return conflictError();
+  return redisTypeOf(found) === "string" ? found.value : new ReplyError(WRONG_TYPE);
 }
 
 const DEL = bulk("del");

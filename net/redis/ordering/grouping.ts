@@ -18,7 +18,7 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CommandCall } from "../client/resp_command.ts";
 import { inSlice } from "../client/scheduling.ts";
 import type { RedisReply } from "../datatypes/reply.ts";
-import { runAtomically } from "../keys/atomic_run.ts";
+import { runSteps } from "../keys/atomic_run.ts";
 import { isDivisible } from "../keys/plan.ts";
 import { RequestFailed } from "../keys/store.ts";
 import type { ReadingClient } from "./shared_step.ts";
@@ -108,7 +108,7 @@ export class Grouping {
     this.#limit(2 * this.#maxKeys);
   }
 
-  /** Returns the replies to the first commands. The others have had no effect. */
+  /** Returns the replies; none if the commands have had no effect. */
   async run(members: readonly GroupMember[]): Promise<readonly RedisReply[]> {
     const { client, client: { database, server } } = this;
     const calls = members.map(({ call }) => call!);
@@ -127,9 +127,9 @@ export class Grouping {
     };
     try {
       const replies = await client.whenRead(() =>
-        inSlice(client, () => runAtomically(client, commands, { shortcut }))
+        inSlice(client, () => runSteps(client, commands, [], client.reservationOf(), shortcut))
       );
-      this.#limit(2 * (replies!.length < calls.length ? replies!.length : this.#maxKeys));
+      this.#limit(2 * this.#maxKeys);
       return replies!;
     } catch (error) {
       if (!(error instanceof RequestFailed) || !error.failure.definite) throw error;

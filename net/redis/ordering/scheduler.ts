@@ -290,7 +290,7 @@ export class Scheduler {
       for (const { answer } of calls) answer(reply);
     });
 
-  /** The tasks that the group leaves without a reply have had no effect, and wait again. */
+  /** If the group has no effect, its tasks wait again. */
   async #runGroup(count: number): Promise<void> {
     const tasks = this.#waiting.splice(0, count);
     this.#isGroupRunning = true;
@@ -300,7 +300,7 @@ export class Scheduler {
     });
     this.#isGroupRunning = false;
     replies.forEach((reply, at) => tasks[at]!.answer(reply));
-    this.#waiting.unshift(...tasks.slice(replies.length));
+    if (replies.length === 0) this.#waiting.unshift(...tasks);
     // The replies come first, because they free memory, and tell whether the client still reads.
     this.#advanceSoon();
   }
