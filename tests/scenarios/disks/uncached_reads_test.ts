@@ -4,6 +4,8 @@
  */
 
 import type { EngineOpener } from "../../../actors/node/stores.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { PORT } from "../../../net/redis/testing/simulated.ts";
 import type { Engine } from "../../../storage/engine/engine.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
@@ -123,6 +125,32 @@ Deno.test("on a slow disk, listings without a tag read the partitions in paralle
       assert(tookMs < 256 * READ_MS / 3, `the listing took ${tookMs} ms`);
     }
     assertEquals(counts.read, 0);
+  });
+});
+
+Deno.test("on a slow disk, the first DBSIZE reads nothing in place, and the next one reads nothing at all", () => {
+  let data: Engine;
+  const open: EngineOpener = async (name, options, store) => {
+    const opened = await openEngine(name, { ...options, ...SIZES });
+    if (store === "data") data = opened;
+    return opened;
+  };
+  const node = { resp: { port: PORT }, storage: { engine: "lsm" } } as const;
+  return onStage({ nodes: 1, node, internals: { openEngine: open } }, async (stage) => {
+    const { cluster, world } = stage;
+    await using client = await cluster.connect();
+    const redis = await RedisClient.connect(world.environment("redis").network, {
+      host: nodeName(0),
+      port: PORT,
+    });
+    await client.setMany(keysOf("cold", 600).map((key) => [key, VALUE]));
+    await data.compact();
+    world.environment(nodeName(0)).disk.isSlow = () => true;
+    const counts = slowDown(stage, 1);
+    assertEquals([await redis.ask("DBSIZE"), counts.read], [600, 0]);
+    assert(counts.prefetch > 0);
+    counts.prefetch = 0;
+    assertEquals([await redis.ask("DBSIZE"), counts], [600, { read: 0, prefetch: 0 }]);
   });
 });
 
