@@ -34,6 +34,11 @@ const BUSY_MS = 5_000;
 /** A group that saves this many turns includes busy keys, because it holds them only once for so many commands. */
 const LARGE_TURNS = 128;
 /**
+ * In a cluster of one node, turns share their syncs anyway. There a group pays only if it merges this many turns for
+ * each key, as when a pipeline fills a few collections at once.
+ */
+const TURNS_PER_KEY = 8;
+/**
  * After a failure that no key has caused, the next group has at most this fraction of its size. Each turn that follows
  * doubles that limit.
  */
@@ -49,6 +54,8 @@ export interface GroupMember {
 
 export class Grouping {
   #maxKeys: number = LIMITS.transactionKeys;
+  /** In a cluster of one node: how many of the next turns are known not to be worth a group. */
+  #skippedTurns = 0;
   #isUpgrading = true;
   #knockAt = -Infinity;
 
@@ -73,7 +80,9 @@ export class Grouping {
     waiting: readonly Member[],
     isExcluded: (member: Member) => boolean,
   ): number {
-    if (waiting.length < 2 || !this.hasPeers() || this.client.isClosed) return 0;
+    if (waiting.length < 2 || this.client.isClosed) return 0;
+    const hasPeers = this.hasPeers();
+    if (!hasPeers && this.#skippedTurns-- > 0) return 0;
     const { busyKeys, environment: { clock } } = this.client.server;
     const mayWrite = !this.isUpgrading;
     const busySince = clock.now() - BUSY_MS;
@@ -89,6 +98,13 @@ export class Grouping {
       }
       if (calmCount === undefined && call!.keys.some(isBusy)) calmCount = tally.worthCount;
       tally.add(call!, sizeBytes);
+    }
+    if (!hasPeers) {
+      const keys = waiting.slice(0, tally.worthCount).flatMap(({ call }) => call!.keys);
+      if (new Set(keys.map((key) => decodeLatin1(key))).size * TURNS_PER_KEY > tally.turnCount) {
+        this.#skippedTurns = tally.turnCount - 1;
+        return 0;
+      }
     }
     return tally.turnCount >= LARGE_TURNS ? tally.worthCount : calmCount ?? tally.worthCount;
   }
@@ -125,6 +141,8 @@ export class Grouping {
         hasCulprit = true;
       },
     };
+    // The previous command may have its reply only since this moment, and must first give up its reservation.
+    await undefined;
     try {
       const replies = await client.whenRead(() =>
         inSlice(client, () => runSteps(client, commands, [], client.reservationOf(), shortcut))

@@ -9,7 +9,7 @@
  *
  * The idea: let the next commands wait here, and give many of them one turn. A turn begins when all earlier ones have
  * ended. Consecutive commands on one key become one atomic step (`shared_step.ts`), and those on several keys become
- * one transaction (`grouping.ts`). A cluster of one node needs no transaction: a write's turn ends when it is in the
+ * one transaction (`grouping.ts`). A cluster of one node rarely needs that: a write's turn ends when it is in the
  * log, so that the next writes share its sync (`KvChange.onApplied`). Its reply still waits for the sync.
  *
  * Some commands keep only the order of their key or `{tag}` (`key_order.ts`): those of a bulk load
@@ -214,8 +214,7 @@ export class Scheduler {
       if (this.#isLoose(next)) {
         const mayOverlap = this.order !== "sequence" || next.run === this.#runningRun;
         if ((this.#runningCount > 0 && !mayOverlap) || !this.#beginLoose(next)) return;
-      } else if (this.#runningCount > 0 || !this.#hasKeysFor(next)) return;
-      else this.#beginTurn(next);
+      } else if (this.#runningCount > 0 || !this.#hasKeysFor(next) || !this.#beginTurn(next)) return;
     }
   }
 
@@ -242,17 +241,24 @@ export class Scheduler {
     return true;
   }
 
-  #beginTurn(first: Task): void {
-    this.#runningRun = null;
+  /** Returns false if the turn must wait. */
+  #beginTurn(first: Task): boolean {
     const groupCount = this.#grouping.count(this.#waiting, (task) => this.#isLoose(task));
-    if (groupCount > 0) return void this.#runGroup(groupCount);
     const key = dataKeyOf(first);
+    // A transaction looks up its memory reservation when it begins, and must not find that of an unanswered write.
+    if ((groupCount > 0 || key === null) && this.#begun.length > 0) return false;
+    this.#runningRun = null;
+    if (groupCount > 0) {
+      void this.#runGroup(groupCount);
+      return true;
+    }
     let count = 1;
     while (key !== null && count < this.#waiting.length && hasKey(this.#waiting[count]!, key)) count++;
     this.#start(
       this.#take(count, first.keys.length),
       count > 1 ? key : first.call && sharedKeyOf(first.call),
     );
+    return true;
   }
 
   #take(count: number, keyCount: number): Task[] {

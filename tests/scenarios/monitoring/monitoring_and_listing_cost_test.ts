@@ -136,7 +136,10 @@ testWithSubstitutes(
         () => Array.fromAsync(client.list({ prefix: "{log}:", limit: 10, reverse: true })),
       ];
       for (const glance of glances) {
-        const { reads, sizeBytes } = await costOf(glance);
+        // The median leaves out a round of gossip that falls into one of the runs.
+        const costs = await Array.fromAsync({ length: 3 }, () => costOf(glance));
+        const { sizeBytes } = costs.toSorted((a, b) => a.sizeBytes - b.sizeBytes)[1]!;
+        const { reads } = costs[0]!;
         assert(reads < 80 && sizeBytes < 3_000, `${glance}: ${reads} reads, ${sizeBytes} bytes`);
       }
       const sizes: number[] = [];

@@ -135,7 +135,7 @@ Deno.test("traces: the span of a Redis command has its name, and that of a trans
     await cluster.sleep(3_000);
     redis.close();
     const names = spans.filter(({ parentSpanId }) => parentSpanId === undefined).map(({ name }) => name);
-    assertEquals(names, ["SET", "GET", "TTL", "MGET", "MGET", "INCR, EXPIRE"]);
+    assertEquals(names, ["SET", "GET", "TTL", "MGET", "INCR, EXPIRE"]);
   }));
 
 Deno.test("traces: the span of a `set`, which reads before it writes, lists the replicas' answers to the read and to the write separately", () =>

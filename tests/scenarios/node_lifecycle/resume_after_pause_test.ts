@@ -218,7 +218,7 @@ async function stallPipeline(stage: WakingStage, commands: readonly string[]) {
 }
 
 async function assertAnswersWhatHasRun(stage: WakingStage) {
-  const outcome = await stallPipeline(stage, ["INCR k", "INCR k", "INCR k"]);
+  const outcome = await stallPipeline(stage, ["INCR k", "INCR j"]);
   assertEquals(outcome, ["1 closed", ["1", "0"]], "the replies and the effects differ");
 }
 
@@ -238,8 +238,9 @@ Deno.test("a node that wakes gives an error for a command that has not run, if a
 
 Deno.test("a node that wakes begins no command of an ordered pipeline that was still waiting", () =>
   play(async (stage) => {
+    // These commands are one transaction, whose prepares have not all run.
     const commands = ["INCR k", "INCR k", "INCR j", "INCR k"];
-    assertEquals(await stallPipeline(stage, commands), ["1 closed", ["1", "0"]]);
+    assertEquals(await stallPipeline(stage, commands), ["closed", ["0", "0"]]);
   }));
 
 Deno.test("a node that wakes answers a MULTI that has run in part, and begins no further step", () =>

@@ -6,7 +6,6 @@
 
 import { MemoryBudget } from "../../../actors/runtime/memory_budget.ts";
 import type { RespOptions } from "../../../actors/node/options.ts";
-import { ORDERED_TAIL } from "../../../net/redis/keys/bulk_load.ts";
 import { Terms } from "../../../actors/replica_store/terms.ts";
 import { type Answer, encodeCommand, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { PORT } from "../../../net/redis/testing/simulated.ts";
@@ -232,9 +231,9 @@ scenario("a node with many such clients serves others", 16 * MIB, async ({ conne
   }
 });
 
-// The INCR divides the HSETs into two runs. By default, the last commands of each run take turns between their keys.
+// The INCR divides the HSETs into two runs. By default, the last commands of each run are a transaction.
 for (
-  const [keyCount, maxRewrites, resp] of [[1, 20, {}], [3, 60 + 2 * ORDERED_TAIL, {}], [3, 60, {
+  const [keyCount, maxRewrites, resp] of [[1, 20, {}], [3, 80, {}], [3, 60, {
     ordered: false,
   }]] as const
 ) {
