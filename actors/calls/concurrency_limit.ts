@@ -66,10 +66,10 @@ export class ConcurrencyLimit {
    * Records a successful call. A call that took longer than the allowed delay counts only as a fraction. Otherwise many
    * slow calls that complete together would look like high throughput.
    */
-  onSuccess(tookMs: number, now: number): void {
+  onSuccess(tookMs: number, now: number, weight: number = 1): void {
     this.advance(now);
     const slot = this.round % ROUNDS;
-    this.#successes[slot]! += this.allowedMs / Math.max(this.allowedMs, tookMs);
+    this.#successes[slot]! += weight * this.allowedMs / Math.max(this.allowedMs, tookMs);
     this.#maxSuccesses = Math.max(this.#maxSuccesses, this.#successes[slot]!);
   }
 

@@ -41,11 +41,13 @@ export function diskBaseMs(syncMs: number): number {
   return Math.min(syncMs / 2, NODE_TARGET_MS);
 }
 
-/** A call carries its own permit, which saves an allocation. Only {@link AdmissionLimit} writes these fields. */
+/** A call carries its own permit, which saves an allocation. Only {@link AdmissionLimit} changes these fields. */
 export interface PermitHolder {
   /** The measurement round in which the call got its permit; -1 if it has no permit. */
   permitRound: number;
   admittedAt: number;
+  /** How many calls this one counts for, because it uses several keys at once. Default: 1. */
+  readonly weight?: number;
 }
 
 /** Tracks the permits in use and their limit. All times are on the monotonic clock. */
@@ -130,13 +132,13 @@ export class AdmissionLimit {
   grant(call: PermitHolder, now: number): void {
     call.permitRound = this.#byRate.round;
     call.admittedAt = now;
-    this.#permits[call.permitRound % PERMIT_ROUNDS]!++;
-    this.#inFlight++;
+    this.#permits[call.permitRound % PERMIT_ROUNDS]! += call.weight ?? 1;
+    this.#inFlight += call.weight ?? 1;
   }
 
   /** Grants the call one of the few extra permits, which do not count against the limit. False if all are in use. */
   tryGrantExtra(call: PermitHolder, now: number): boolean {
-    if (this.#extraHolders.size >= EXTRA_PERMITS) return false;
+    if (this.#extraHolders.size >= EXTRA_PERMITS || (call.weight ?? 1) > 1) return false;
     this.#extraHolders.add(call);
     this.grant(call, now);
     return true;
@@ -144,15 +146,15 @@ export class AdmissionLimit {
 
   /** Releases the call's permit, which may already have expired. */
   release(call: PermitHolder, hasSucceeded: boolean, now: number): void {
-    const { permitRound } = call;
+    const { permitRound, weight = 1 } = call;
     if (this.#extraHolders.size > 0) this.#extraHolders.delete(call);
     call.permitRound = -1;
     this.advance(now);
     if (permitRound >= this.#oldestRound) {
-      this.#permits[permitRound % PERMIT_ROUNDS]!--;
-      this.#inFlight--;
+      this.#permits[permitRound % PERMIT_ROUNDS]! -= weight;
+      this.#inFlight -= weight;
     }
-    if (hasSucceeded) this.#onSuccess(now - call.admittedAt, now);
+    if (hasSucceeded) this.#onSuccess(now - call.admittedAt, now, weight);
   }
 
   /** Updates the limit, and expires old permits. */
@@ -183,8 +185,8 @@ export class AdmissionLimit {
     this.#headroomCalls = Math.min(this.#inFlight, Math.floor(calls));
   }
 
-  #onSuccess(tookMs: number, now: number): void {
-    this.#byRate.onSuccess(tookMs, now);
+  #onSuccess(tookMs: number, now: number, weight: number): void {
+    this.#byRate.onSuccess(tookMs, now, weight);
     this.#delayMs += (tookMs - this.#delayMs) / 16;
     if (this.#delayMs > NODE_TARGET_MS) this.#slowAt = now;
     if (tookMs < this.#byRate.allowedMs / 2) this.#keepPermitsOf(ROUNDS);

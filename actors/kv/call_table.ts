@@ -9,7 +9,10 @@ import { TICK_MS } from "../calls/timeouts.ts";
 import type { OpenSpan } from "../runtime/tracing.ts";
 import type { PermitWaiter } from "./admission.ts";
 import type { KvOutcome, KvRequest, Requester } from "./kv_request.ts";
+import { LIMITS } from "../../storage/util/limits.ts";
 import type { CallMemory } from "./call_memory.ts";
+
+const MAX_WEIGHT = LIMITS.spareCalls * 3 / 4;
 
 /** A call that has no outcome yet. All times are on the local monotonic clock. */
 export class PendingCall implements PermitWaiter {
@@ -46,6 +49,11 @@ export class PendingCall implements PermitWaiter {
     public deadline: number,
     readonly span: OpenSpan | undefined,
   ) {}
+
+  /** A transaction counts for its keys, but leaves some permits of an idle node to other calls. */
+  get weight(): number {
+    return this.request.kind === "transaction" ? Math.min(this.request.parts.length, MAX_WEIGHT) : 1;
+  }
 }
 
 export class CallTable {

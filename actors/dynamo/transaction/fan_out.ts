@@ -2,8 +2,7 @@ import type { Procedure } from "../atomic/leader.ts";
 import type { TransactionHost } from "./transaction.ts";
 
 /**
- * How many keys of one transaction are in flight at most. A transaction holds a single admission permit, so this
- * limits the load that it puts on the nodes at one time.
+ * How many keys of one transaction are in flight at most. This limits the load that it puts on the nodes at one time.
  */
 const KEYS_IN_FLIGHT = 128;
 

@@ -31,7 +31,7 @@ const MAX_BYTES = 1024 * 1024;
 const KNOCK_MS = 100;
 /** How long a key counts as busy. */
 const BUSY_MS = 5_000;
-/** A group that saves this many turns includes busy keys, because it holds them only once for so many commands. */
+/** A group that saves this many turns ignores busy keys and a busy node. One by one, its commands might time out. */
 const LARGE_TURNS = 128;
 /**
  * In a cluster of one node, turns share their syncs anyway. There a group pays only if it merges this many turns for
@@ -106,7 +106,9 @@ export class Grouping {
         return 0;
       }
     }
-    return tally.turnCount >= LARGE_TURNS ? tally.worthCount : calmCount ?? tally.worthCount;
+    if (tally.turnCount >= LARGE_TURNS) return tally.worthCount;
+    // A group saves waiting, but costs more CPU time, which a saturated node does not have.
+    return this.client.server.options.admission.isSaturated ? 0 : calmCount ?? tally.worthCount;
   }
 
   #mayJoin({ call, isAlone }: GroupMember): boolean {

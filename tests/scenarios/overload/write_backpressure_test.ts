@@ -79,13 +79,13 @@ Deno.test("if the backlog stays full, each step fails definitely after 3 s, also
     await client.ask("SET n 0");
     full.add(0);
     const beganAt = now();
-    // The first command runs alone, and the others share the second step.
+    // The commands share one step.
     const answers = await client.pipeline(times(20, () => "INCR n"));
     const last = `${answers.pop()}`;
     assertMatch(last, /^-TRYAGAIN/);
     // An error invites a retry only if no write follows it.
     assertEquals(answers, times(19, () => last.replace("TRYAGAIN", "ERR")));
-    assertEquals(Math.round((now() - beganAt) / 1_000), 2 * 3);
+    assertEquals(Math.round((now() - beganAt) / 1_000), 3);
     full.clear();
     await sleep(5_000);
     assertEquals(await client.ask("GET n"), "0");
