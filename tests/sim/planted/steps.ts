@@ -49,8 +49,8 @@ export const STEP_BUGS: readonly Bug[] = [
         async change(client, key, calls, options) {
           if (options?.watched) return await change(client, key, calls, options);
           const replies = [];
-          for (const call of calls) replies.push(...(await change(client, key, [call], options)).replies!);
-          return { isWritten: true, replies };
+          for (const call of calls) replies.push(...(await change(client, key, [call], options))!);
+          return replies;
         },
       })),
   },
