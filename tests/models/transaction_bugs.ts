@@ -8,6 +8,7 @@ import * as ledgerModule from "../../actors/dynamo/atomic/ledger.ts";
 import type { AtomicOutcome, Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import { ChangeBatch } from "../../actors/dynamo/atomic/batch.ts";
 import { saysCommitted } from "../../actors/dynamo/atomic/ledger.ts";
+import type { Part } from "../../actors/dynamo/atomic/part.ts";
 import * as attemptModule from "../../actors/dynamo/transaction/attempt.ts";
 import { CoordinatorRun } from "../../actors/dynamo/transaction/coordinator_run.ts";
 import { substitute, substituteMethod } from "../../storage/util/testing/substitute.ts";
@@ -81,21 +82,38 @@ function validateEarly(): void {
   );
 }
 
+/** Changes each part on its way to the key's leader or owners. */
+function changeParts(change: (part: Part) => Part): void {
+  substituteMethod(
+    ModelCoordinator.prototype,
+    "hostFor",
+    (original) =>
+      function (this: ModelCoordinator, deadline) {
+        const host = original.call(this, deadline);
+        return {
+          ...host,
+          read: (key, part) => host.read(key, change(part)),
+          change: (key, part) => host.change(key, change(part)),
+        };
+      },
+  );
+}
+
 // deno-fmt-ignore
 export const TRANSACTION_BUGS: readonly TransactionBug[] = [
-  bug("a read ignores an intent", "crashes", 2, () => ignoreIntents(({ kind }) => kind === "read")),
-  bug("a waiter answers from its first read", "calm", 1, answerFromFirstRead),
+  bug("a read ignores an intent", "crashes", 193, () => ignoreIntents(({ kind }) => kind === "read")),
+  bug("a waiter answers from its first read", "calm", 6, answerFromFirstRead),
   bug("the ledger forgets a commit before all its finishes", "slowFinishes", 1, () =>
     substituteMethod(CoordinatorRun.prototype, "end", (original) => function (this: CoordinatorRun, attempt) {
       original.call(this, attempt);
       this.onFinished(attempt);
     })),
-  bug("validation starts before all prepares have ended", "skew", 2, validateEarly),
-  bug("validation ignores intents", "skew", 8, () =>
+  bug("validation starts before all prepares have ended", "skew", 4, validateEarly),
+  bug("validation ignores intents", "skew", 206, () =>
     ignoreIntents((change) => change.kind === "part" && change.checks.length === 0 && !change.showsValues)),
   bug("a refusal trusts the intents of an attempt that may have been aborted", "calm", 136, () =>
     substitute(attemptModule, () => ({ needsValidation: ({ changes }) => changes.length === 0 }))),
-  bug("a snapshot is not validated", "calm", 2, () => substitute(attemptModule, () => ({ isUnchanged: () => true }))),
+  bug("a snapshot is not validated", "calm", 4, () => substitute(attemptModule, () => ({ isUnchanged: () => true }))),
   bug("an abort is not recorded", "crashes", 1, () =>
     substitute(ledgerModule, ({ changeLedger }) => ({
       changeLedger(value, change) {
@@ -111,4 +129,7 @@ export const TRANSACTION_BUGS: readonly TransactionBug[] = [
     substituteMethod(ModelCoordinator.prototype, "newRunName", (original) => function (this: ModelCoordinator) {
       return this.run?.name ?? original.call(this);
     })),
+  bug("a computed prepare ignores what was read", "redis", 1, () => changeParts((part) => ({ ...part, checks: [] }))),
+  bug("WATCH protects only the keys that are written", "redis", 1, () =>
+    changeParts(({ watched, ...part }) => watched && part.changes.length > 0 ? { ...part, watched } : part)),
 ];

@@ -16,6 +16,7 @@ import { decodeSeen } from "../../actors/dynamo/object/context.ts";
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import {
   runTransaction,
+  type TransactionHost,
   type TransactionOutcome,
   type TransactionPart,
 } from "../../actors/dynamo/transaction/transaction.ts";
@@ -32,10 +33,21 @@ import { ModelCoordinator, nameOf, TransactionStore } from "./transaction_store.
 
 /**
  * `snapshot` reads several keys. `overwrite` writes several blindly, and `swap` also returns their old values.
- * `guarded` checks some keys and writes some. `get` and `set` are atomic calls on one key, and the last three are plain
- * writes.
+ * `guarded` checks some keys and writes some. `watching` does that after WATCH. `computed` reads all its keys and
+ * writes some, as a script does. `get` and `set` are atomic calls on one key, and the last three are plain writes.
  */
-type CallKind = "snapshot" | "overwrite" | "swap" | "guarded" | "get" | "set" | "replace" | "put" | "update";
+type CallKind =
+  | "snapshot"
+  | "overwrite"
+  | "swap"
+  | "guarded"
+  | "watching"
+  | "computed"
+  | "get"
+  | "set"
+  | "replace"
+  | "put"
+  | "update";
 
 interface TransactionMix extends Partial<Omit<FaultMix, "calls">> {
   readonly kinds: readonly CallKind[];
@@ -55,6 +67,16 @@ const ATOMIC: readonly CallKind[] = [
   "swap",
   "guarded",
   "guarded",
+  "get",
+  "set",
+];
+const REDIS: readonly CallKind[] = [
+  "computed",
+  "computed",
+  "watching",
+  "watching",
+  "snapshot",
+  "swap",
   "get",
   "set",
 ];
@@ -91,6 +113,8 @@ export const TRANSACTION_MIXES = {
     kinds: ["overwrite", "guarded", "guarded", "set", "replace", "put", "update", "get", "get"], ttls: 0,
     lostWrites: 0.1, coordinatorCalm: 400,
   },
+  redis: { ...CALM, kinds: REDIS, deletes: 0.2, ttls: 0.2 },
+  redisWithFaults: { kinds: REDIS, deletes: 0.2, coordinatorCalm: 400, lostWrites: 0.1 },
 } satisfies Record<string, TransactionMix>;
 
 export type TransactionMixName = keyof typeof TRANSACTION_MIXES;
@@ -237,7 +261,8 @@ class TransactionClient {
       const written = isDelete ? null : { text: `${this.calls.length}.${key}`, expiresAt };
       if (kind === "snapshot" || kind === "get") return { key };
       if (kind === "update") return { key, written, saw };
-      if (kind !== "guarded") return { key, written };
+      if (kind === "computed") return random.chance(0.6) ? { key, written } : { key };
+      if (kind !== "guarded" && kind !== "watching") return { key, written };
       if (at > 0 && random.chance(0.6)) return { key, expected, saw };
       return random.chance(0.5) ? { key, written, expected, saw } : { key, written };
     });
@@ -254,8 +279,14 @@ class TransactionClient {
       if (read.ok) this.#noteRead(first, read);
       return read;
     }
+    if (kind === "computed") return yield* this.#compute(accesses);
     const outcome = yield* this.#transact(accesses.map((access) => this.#partOf(kind, access)));
     if (!outcome.ok) return outcome;
+    if (kind === "watching") {
+      this.world.count(`watching: ${outcome.isCommitted ? "committed" : "refused"}`);
+      // A refusal says nothing about the values, because a key may have got its old one back.
+      if (!outcome.isCommitted) return { ...DECLINED, definite: true };
+    }
     if (kind === "guarded") this.world.count(`guarded: ${outcome.isCommitted ? "committed" : "refused"}`);
     for (const [at, result] of outcome.parts.entries()) {
       const access = accesses[at]!;
@@ -275,9 +306,39 @@ class TransactionClient {
     return outcome;
   }
 
+  /** Names only some keys at first, and asks for the others one at a time. The response is what the last run read. */
+  #compute(accesses: readonly KeyAccess[]): Procedure<TransactionOutcome> {
+    const { world } = this;
+    const changes = accesses.map((access) => access.written === undefined ? [] : [this.#overwriteOf(access)]);
+    const named = accesses.slice(0, 1 + world.random.integer(accesses.length));
+    const parts = named.map(({ key }) => ({ key: nameOf(key), checks: [], changes: [], showsValues: true }));
+    return this.#transact(parts, function* (keys, read) {
+      yield* world.sleep(4);
+      if (keys.length < accesses.length) {
+        world.count("keys that a computation adds");
+        return { ok: true, missingKeys: [nameOf(accesses[keys.length]!.key)] };
+      }
+      for (const [at, access] of accesses.entries()) {
+        const found = winningValue(read[at]!);
+        access.found = found && decodeUtf8(found.value);
+      }
+      return { ok: true, changes };
+    });
+  }
+
   #partOf(kind: CallKind, access: KeyAccess): TransactionPart {
     const { key, expected, written } = access;
-    const checks = expected === undefined ? [] : [(this.#known.get(key) ?? NOTHING_KNOWN).context];
+    const { context, winner } = this.#known.get(key) ?? NOTHING_KNOWN;
+    if (kind === "watching") {
+      const watched = expected === undefined ? undefined : { context, exists: winner !== null };
+      return {
+        key: nameOf(key),
+        checks: [],
+        watched,
+        changes: written === undefined ? [] : [this.#overwriteOf(access)],
+      };
+    }
+    const checks = expected === undefined ? [] : [context];
     if (written === undefined) {
       return { key: nameOf(key), checks, changes: [], showsValues: kind === "snapshot" };
     }
@@ -298,9 +359,12 @@ class TransactionClient {
   }
 
   /** Runs a transaction at the client's coordinator. If that crashes, the outcome is unknown once the lease ends. */
-  #transact(parts: readonly TransactionPart[]): Procedure<TransactionOutcome> {
+  #transact(
+    parts: readonly TransactionPart[],
+    compute?: TransactionHost["compute"],
+  ): Procedure<TransactionOutcome> {
     const { world, coordinator, coordinator: { start } } = this;
-    const host = coordinator.hostFor(world.now + LEASE);
+    const host = { ...coordinator.hostFor(world.now + LEASE), compute };
     return waitFor((resume) => {
       const serve = function* () {
         resume(yield* runTransaction(host, parts));
