@@ -131,10 +131,17 @@ const FOR_ALL_TYPES = `DEL/UNLINK/EXISTS/TOUCH key [key]|TYPE/PERSIST/TTL/PTTL/E
   EXPIREAT key date [NX/XX/GT/LT]|PEXPIREAT key dateMs [NX/XX/GT/LT]|TTL/PTTL/EXPIRETIME/PEXPIRETIME key
   OBJECT REFCOUNT key|MEMORY USAGE key [SAMPLES count]`;
 
+const ACROSS_DATABASES = "MOVE key 0/1|COPY key key DB 0/1 [REPLACE]|EXISTS key key|TYPE/PEXPIRETIME key";
+
 const formsIn = (text: string) => text.trim().split(/\s*[|\n]\s*/);
 
 /** A command: its name in capitals, and its arguments. */
 export type CommandWords = readonly string[];
+
+/** Whether a command may be one of those that keep chance, the clock or the order of a set from deciding a reply. */
+export function mustRun(words: CommandWords): boolean {
+  return /^(SET \S* 1|DEL \S*|RPUSH \S* 2 b 1)$| BY /.test(words.join(" "));
+}
 
 export class RandomCommands {
   readonly #seed: number;
@@ -175,6 +182,12 @@ export class RandomCommands {
       }
     }
     return commands;
+  }
+
+  /** Returns commands that move and copy keys between two databases. They begin and end in database 0. */
+  acrossDatabases(): CommandWords[] {
+    const draw = () => this.#fill(this.#pick(formsIn(ACROSS_DATABASES)));
+    return [draw(), draw(), ["SELECT", "1"], draw(), draw(), ["SELECT", "0"]];
   }
 
   #pick<T>(choices: readonly T[]): T {
