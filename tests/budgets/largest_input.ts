@@ -177,7 +177,7 @@ export const PORT_ROWS = rows(`
   pubsub numpat; ping/echo/auth/select/quit $value; hello 3 [setname a]; client id; client getname; client info
   client list; client setname $value; client setinfo lib-name $value; client no-evict $value; client no-touch $value
   command; command count; command list; command info [client]; command docs [client]; command getkeys del [a]
-  info [all]; config get [*?*?*?b]; config get $class; wait 0 $max; module list
+  info [all]; config get [*?*?*?b]; config get $class; wait 0 $max; waitaof 0 0 $max; module list
   sentinel get-master-addr-by-name $value; sentinel master $value; sentinel masters; sentinel sentinels $value
   sentinel replicas $value; sentinel slaves $value; cluster slots; cluster shards; cluster nodes; cluster info
   cluster myid; cluster keyslot $value; denamo.get hash; denamo.get a [r 1]; denamo.put $key $value

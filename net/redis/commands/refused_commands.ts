@@ -22,7 +22,7 @@ export const REFUSALS: readonly { readonly reason: string; readonly commands: re
   {
     reason:
       "it is unnecessary, because every acknowledged write is already on disk on a majority of its replicas",
-    commands: ["waitaof", "save", "bgsave", "bgrewriteaof", "lastsave"],
+    commands: ["save", "bgsave", "bgrewriteaof", "lastsave"],
   },
   {
     reason: "the database is a part of each stored key, so a swap would have to rewrite all keys atomically",

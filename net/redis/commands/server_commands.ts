@@ -59,6 +59,13 @@ function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisRep
   );
 }
 
+/** Implements WAITAOF. Every replica that WAIT counts already has the write on its disk. */
+function waitForDisks(client: ControlClient, [local, ...rest]: Arguments): RedisReply {
+  const localCount = parseInteger(local);
+  if (localCount < 0 || localCount > 1) throw new ReplyError("ERR numlocal must be 0 or 1");
+  return [1, wait(client, rest)];
+}
+
 export const SERVER: Commands<ControlClient> = {
   info: {
     ...keyless(-1, "Describes the node, and estimates the keys of each database.", info),
@@ -74,6 +81,14 @@ export const SERVER: Commands<ControlClient> = {
       3,
       "Returns immediately how many replicas, besides the first, are guaranteed to have a write.",
       wait,
+    ),
+    runsAlone: true,
+  },
+  waitaof: {
+    ...keyless(
+      4,
+      "Like WAIT, but returns two counts: 1 for the first replica, and the others.",
+      waitForDisks,
     ),
     runsAlone: true,
   },
