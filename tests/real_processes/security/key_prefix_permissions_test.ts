@@ -183,7 +183,8 @@ Deno.test("limited users: a script has the rights of its user", async () => {
   assertEquals(await run(redis, "'incr', KEYS[1]", "cart:1"), "6");
   assertMatch(await run(redis, "'get', KEYS[1]", "secret"), /^-NOPERM/);
   assertMatch(await run(redis, "'get', KEYS[1]", "secret", "EVAL_RO"), /^-NOPERM/);
-  assertMatch(await run(redis, "'get', 'secret'", "cart:1"), /^-ERR a script may use only one key/);
+  assertMatch(await run(redis, "'get', 'secret'", "cart:1"), /^-NOPERM/);
+  assertEquals(await run(redis, "'get', 'cart:1'", "cart:2"), "6");
   assertEquals(await run(reader, "'get', KEYS[1]", "cart:1", "EVAL_RO"), "6");
   assertMatch(
     await run(reader, "'del', KEYS[1]", "cart:1", "EVAL_RO"),

@@ -1,5 +1,6 @@
-/** Tests that go-redis, with its default options, reports why a transaction over several keys was refused. */
+/** Tests that go-redis, with its default options, reports why a transaction over too many keys was refused. */
 
+import { LIMITS } from "../../../../storage/util/limits.ts";
 import { assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { Fleet } from "../../helpers/fleet.ts";
 import { isInstalled, outputOf, Scratch } from "../../helpers/harness.ts";
@@ -20,11 +21,13 @@ func main() {
   client := redis.NewClient(&redis.Options{Addr: os.Args[1]})
   transaction := client.TxPipeline()
   first := transaction.Decr(ctx, "a")
-  transaction.Incr(ctx, "b")
+  for index := range ${LIMITS.transactionKeys} {
+    transaction.Incr(ctx, fmt.Sprint("b", index))
+  }
   _, err := transaction.Exec(ctx)
   fmt.Println(err)
   fmt.Println(first.Err())
-  fmt.Println(client.Exists(ctx, "a", "b").Result())
+  fmt.Println(client.Exists(ctx, "a", "b0").Result())
 }`;
 
 Deno.test({
@@ -48,7 +51,7 @@ Deno.test({
       `127.0.0.1:${fleet.redisPorts[0]}`,
     );
     const [ofTransaction, ofCommand, existing] = output.split("\n");
-    assertMatch(ofTransaction!, /^EXECABORT .*use a pipeline without MULTI.*resp\.splitTransactions/);
+    assertMatch(ofTransaction!, /^EXECABORT .*use a pipeline without MULTI/);
     assertEquals([ofCommand, existing], [ofTransaction, "0 <nil>"]);
   },
 });
