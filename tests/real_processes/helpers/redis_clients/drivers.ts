@@ -16,22 +16,26 @@ export async function callDriver<T>(driver: Running, ...words: string[]): Promis
   return result;
 }
 
-/** Whether this machine has the tools for {@link buildJedis}. */
-export function canBuildJedis(): boolean {
+/** Whether this machine has the tools for {@link buildJava}. */
+export function canBuildJava(): boolean {
   return ["mvn", "javac", "java"].every(isInstalled);
 }
 
-/** Fetches Jedis, and compiles `jedis/Main.java`. Returns a function that starts it. */
-export async function buildJedis(
-  stack: AsyncDisposableStack,
-): Promise<(mode: "cluster" | "sentinel", addresses: readonly string[]) => Running> {
-  const { path } = stack.use(new Scratch());
-  const source = fileURLToPath(new URL("jedis", import.meta.url));
+/** Fetches a library, and compiles the `Main.java` of its folder into `path`. Returns the arguments of `java`. */
+export async function buildJava(library: "jedis" | "redisson", path: string): Promise<string[]> {
+  const source = fileURLToPath(new URL(library, import.meta.url));
   await outputOf(source, "mvn", "-B", "-q", "dependency:build-classpath", `-Dmdep.outputFile=${path}/jars`);
   const classPath = path + delimiter + Deno.readTextFileSync(`${path}/jars`);
   await outputOf(source, "javac", "--release", "25", "-cp", classPath, "-d", path, "Main.java");
   // The optimizing compiler would only take CPU time from the nodes.
-  const flags = ["-XX:TieredStopAtLevel=1", "-cp", classPath];
+  return ["-XX:TieredStopAtLevel=1", "-cp", classPath, "Main"];
+}
+
+/** Builds the driver for Jedis. Returns a function that starts it. */
+export async function buildJedis(
+  stack: AsyncDisposableStack,
+): Promise<(mode: "cluster" | "sentinel", addresses: readonly string[]) => Running> {
+  const args = await buildJava("jedis", stack.use(new Scratch()).path);
   return (mode, addresses) =>
-    stack.use(new Running({ program: "java", args: [...flags, "Main", mode, ...addresses] }));
+    stack.use(new Running({ program: "java", args: [...args, mode, ...addresses] }));
 }

@@ -3,18 +3,25 @@
  * `tests/real_processes/redis/night/libraries_during_failover_test.ts` runs it, and defines the term "trial".
  */
 
-/** Fails if a library is missing. `.ci/run` installs them. */
-export const PYTHON_IMPORTS = "import django, django_redis, flask_limiter, redis";
+/** Fails if a library is missing. `.ci/tools` installs them. */
+export const PYTHON_IMPORTS = `
+from importlib.metadata import version
+for package in ["django-cacheops", "django-redis", "Flask-Limiter", "openai-agents", "redis"]:
+    version(package)
+`;
 
 export const PYTHON_TRIALS = `
-import itertools, logging, sys, threading, time
+import asyncio, itertools, logging, sys, threading, time
 from concurrent.futures import ThreadPoolExecutor
 
 import django
+from agents.extensions.memory import RedisSession
 from django.conf import settings
+from django.db import connection, models
 from django_redis.exceptions import ConnectionInterrupted
 from flask import Flask, request
 from flask_limiter import Limiter
+from redis.asyncio.sentinel import Sentinel as AsyncSentinel
 from redis.exceptions import RedisError
 from redis.sentinel import Sentinel
 
@@ -24,6 +31,10 @@ ports = [int(port) for port in sys.argv[1:]]
 lists = [[("127.0.0.1", ports[(first + at) % 3]) for at in range(3)] for first in range(3)]
 
 settings.configure(
+    INSTALLED_APPS=["cacheops"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.sqlite"}},
+    CACHEOPS={"*.*": {"ops": "all", "timeout": 3600}},
+    CACHEOPS_SENTINEL={"locations": lists[0], "service_name": "mymaster"},
     DJANGO_REDIS_CONNECTION_FACTORY="django_redis.pool.SentinelConnectionFactory",
     CACHES={
         f"node{index}": {
@@ -101,7 +112,8 @@ def make_app(sentinels, strategy):
     return app
 
 
-apps = {strategy: [make_app(nodes, strategy) for nodes in lists] for strategy in ["fixed-window", "moving-window"]}
+STRATEGIES = ["fixed-window", "moving-window", "sliding-window-counter"]
+apps = {strategy: [make_app(nodes, strategy) for nodes in lists] for strategy in STRATEGIES}
 
 
 def limit_with_flask(name, is_exact):
@@ -111,7 +123,64 @@ def limit_with_flask(name, is_exact):
         check_admitted([code == 200 for code in codes], LIMIT, is_exact)
 
 
-TRIALS = {"django-redis": count_with_django, "redis.lock.Lock": lock_with_redis_py, "Flask-Limiter": limit_with_flask}
+class Product(models.Model):
+    name = models.CharField(max_length=50)
+    price = models.IntegerField()
+
+    class Meta:
+        app_label = "cacheops"  # a model must belong to an installed app
+
+
+with connection.schema_editor() as editor:
+    editor.create_model(Product)
+
+
+def invalidate_with_cacheops(name, is_exact):
+    def change_price(index):
+        product = Product.objects.create(name=f"{name}:{index}", price=1)
+        def find_prices():
+            return {Product.objects.filter(name=product.name, price__lt=limit).get().price for limit in range(10, 15)}
+        assert find_prices() == {1}
+        Product.objects.filter(pk=product.pk).update(price=2)  # this call bypasses the cache
+        assert find_prices() == {1}, "the queries were not cached"
+        product.price = 3
+        product.save()
+        assert find_prices() == {3}, "a query was not invalidated"
+    together(3, is_exact, change_price)
+
+
+async def with_session(name, index, use):
+    sentinel = AsyncSentinel(lists[index])
+    try:
+        async with sentinel.master_for("mymaster") as client:
+            return await use(RedisSession(name, redis_client=client, ttl=3600))
+    finally:
+        for client in sentinel.sentinels:
+            await client.aclose()
+
+
+def converse_with_agents(name, is_exact):
+    numbers = itertools.count()
+    def add_turn(index):
+        text = str(next(numbers))
+        turn = [{"role": role, "content": text} for role in ["user", "assistant"]]
+        asyncio.run(with_session(name, index, lambda session: session.add_items(turn)))
+        return text
+    acknowledged = together(THREADS, is_exact, add_turn)
+    for items in together(3, is_exact, lambda index: asyncio.run(with_session(name, index, RedisSession.get_items))):
+        texts = [item["content"] for item in items]
+        assert texts[::2] == texts[1::2], f"a turn is incomplete: {texts}"
+        assert len(set(texts)) == len(texts[::2]), f"a turn was added twice: {texts}"
+        assert set(acknowledged) <= set(texts), f"of the turns {acknowledged}, one is lost: {texts}"
+
+
+TRIALS = {
+    "django-redis": count_with_django,
+    "redis.lock.Lock": lock_with_redis_py,
+    "Flask-Limiter": limit_with_flask,
+    "django-cacheops": invalidate_with_cacheops,
+    "openai-agents": converse_with_agents,
+}
 names = (f"python{number}" for number in itertools.count())
 
 

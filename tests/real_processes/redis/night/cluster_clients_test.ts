@@ -8,7 +8,7 @@ import { createCluster } from "redis";
 import { partitionOf } from "../../../../actors/dynamo/ring/ring.ts";
 import { encodeUtf8 } from "../../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
-import { buildJedis, callDriver, canBuildJedis } from "../../helpers/redis_clients/drivers.ts";
+import { buildJedis, callDriver, canBuildJava } from "../../helpers/redis_clients/drivers.ts";
 import { Fleet } from "../../helpers/fleet.ts";
 import { isInstalled, Running, runs, Scratch, sleep, until } from "../../helpers/harness.ts";
 
@@ -117,7 +117,7 @@ async function connectAll(
     },
     "redis-py": runs("python3", ["-c", "import redis"]) ? start("python3", "-c", PYTHON) : null,
     "go-redis": isInstalled("go") ? await startGo() : null,
-    Jedis: canBuildJedis() ? inProgram((await buildJedis(stack))("cluster", addresses)) : null,
+    Jedis: canBuildJava() ? inProgram((await buildJedis(stack))("cluster", addresses)) : null,
   };
 }
 

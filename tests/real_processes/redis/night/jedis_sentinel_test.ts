@@ -4,13 +4,13 @@
  */
 
 import { assertEquals } from "../../../../storage/util/testing/assert.ts";
-import { buildJedis, callDriver, canBuildJedis } from "../../helpers/redis_clients/drivers.ts";
+import { buildJedis, callDriver, canBuildJava } from "../../helpers/redis_clients/drivers.ts";
 import { Fleet } from "../../helpers/fleet.ts";
 import { until } from "../../helpers/harness.ts";
 
 Deno.test({
   name: "Jedis with Sentinel goes on at another node when its master is killed, stops or hangs",
-  ignore: !canBuildJedis(),
+  ignore: !canBuildJava(),
   async fn() {
     await using stack = new AsyncDisposableStack();
     const startJedis = await buildJedis(stack);
