@@ -1,6 +1,7 @@
 /**
  * A rolling upgrade and downgrade, as the manual describes them. Three real nodes go from a commit to the checkout and
- * back, one at a time, under plain calls, atomic calls and transactions. No call may fail, and nothing may be lost.
+ * back, one at a time, under plain calls, atomic calls, transactions and Redis commands on several keys. No call may
+ * fail, and nothing may be lost.
  *
  * If the commit has no transactions, the way back ends with the last node (`actors/dynamo/gossip/upgrade.ts`). The
  * other nodes then go back and forth first, and the last one is rolled back just as they have learned of its upgrade.
@@ -22,6 +23,7 @@ import { Customers } from "./customers.ts";
 import { Fleet, type NodeNumber } from "../real_processes/helpers/fleet.ts";
 import { Ledger } from "./ledger.ts";
 import { problemsOf, type RealRun } from "./real_run.ts";
+import { RedisUsers } from "./redis_users.ts";
 import { Transfers } from "./transfers.ts";
 import { Watch } from "./watch.ts";
 
@@ -39,7 +41,13 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
   using scratch = new Scratch();
   const old = unpack(run.from, scratch.path);
   const hasTransactions = await readMinor(run.from, old) >= TRANSACTIONS_MINOR;
-  await using fleet = await Fleet.start({ nodes: NODES, flags: run.flags, isSecured: true, root: old });
+  await using fleet = await Fleet.start({
+    nodes: NODES,
+    flags: run.flags,
+    isSecured: true,
+    hasRedis: true,
+    root: old,
+  });
   const { runningAddresses: addresses, places } = fleet;
   await using customers = new Customers(
     new Ledger(run.keys, run.valueBytes),
@@ -55,24 +63,28 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
   const connect = () => Promise.all(seeds.map((own) => Client.connect(own, customers.login)));
   await using counters = new Counters(await connect());
   await using transfers = new Transfers(await connect(), hasTransactions ? "committed" : "upgrading");
+  await using redisUsers = new RedisUsers(fleet);
   const problems = () => [
     ...problemsOf(customers),
     ...customers.retried > 0 ? [`calls failed, and were made again: ${customers.retriesInWords}`] : [],
     ...counters.problems,
     ...transfers.problems,
+    ...redisUsers.problems,
   ];
   await watch.calm(run, `all run ${run.from}`);
   const steps = hasTransactions ? thereAndBack(places, old) : untilTransactions(fleet, old, transfers);
   for await (const { place, root, runtimeFlags, whileStopped } of steps) {
+    await redisUsers.pause(place);
     await fleet.stop(place);
     await whileStopped?.();
     await fleet.boot(place, root, runtimeFlags);
+    redisUsers.resume(place);
     await untilHealthy(fleet, place);
     watch.say(`${fleet.address(place)} runs ${root === old ? run.from : "the checkout"}`);
     await watch.calm(run, "all are there");
     if (problems().length > 0) break;
   }
-  await Promise.all([customers.stop(), counters.stop(), transfers.stop()]);
+  await Promise.all([customers.stop(), counters.stop(), transfers.stop(), redisUsers.stop()]);
   await customers.readAll(addresses, (share) => watch.show(share, "every key is read"), NODES);
   watch.say(
     `${customers.done} plain and ${counters.done} atomic calls; every key was read with R = ${NODES}`,
@@ -80,6 +92,7 @@ export async function upgradeRun(run: UpgradeRun, terminal: Terminal): Promise<s
   watch.say(
     `${transfers.committed} transactions committed, and ${transfers.refused} were refused as upgrading`,
   );
+  watch.say(`${redisUsers.done} Redis commands got the right reply`);
   return problems();
 }
 

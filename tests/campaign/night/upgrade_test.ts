@@ -22,12 +22,13 @@ Deno.test("real processes: three nodes go from a commit to the checkout and back
   const world = new CliWorld();
   assertEquals(await upgradeRun(UPGRADE, world), [], world.stdout);
   assertMatch(world.stdout, /( runs the checkout\n[^]*){3}( runs HEAD\n[^]*){3} [1-9]\d* atomic calls/);
+  assertMatch(world.stdout, /\n[1-9]\d* Redis commands/);
 });
 
-Deno.test("planted bug is caught: an upgrade loses a value and a counter", async () => {
+Deno.test("planted bug is caught: an upgrade loses a value, a counter and a Redis key", async () => {
   const { stop } = Fleet.prototype;
   Fleet.prototype.stop = async function (place) {
-    const lost = ["key-000000001", "key-000000002", "key-000000003", "counter-0"];
+    const lost = ["key-000000001", "key-000000002", "key-000000003", "counter-0", "redis-0:b"];
     await (await this.door(place)).deleteMany(lost);
     await stop.call(this, place);
   };
@@ -35,6 +36,7 @@ Deno.test("planted bug is caught: an upgrade loses a value and a counter", async
     const problems = (await upgradeRun(UPGRADE, new CliWorld())).join("\n");
     assertMatch(problems, /key-00000000\d: number \d+ was acknowledged, .* shows nothing/);
     assertMatch(problems, /counter-0: /);
+    assertMatch(problems, /MGET redis-0:a .* instead of/);
   } finally {
     Fleet.prototype.stop = stop;
   }
