@@ -36,8 +36,9 @@ export interface LinearizableOutcome extends KeyVerdicts {
   readonly answered: number;
   readonly failed: number;
   readonly inDoubt: number;
-  /** The number of transactions that have committed writes of several keys. */
+  /** The numbers of transactions that have committed writes of several keys, at the native and at the Redis port. */
   readonly committed: number;
+  readonly redisCommitted: number;
   /** A noun for each fault whose effect was observed, such as `kill`. */
   readonly faults: readonly string[];
   /** The longest time for which one of the probed keys could not be changed. */
@@ -49,11 +50,11 @@ export interface LinearizableOutcome extends KeyVerdicts {
 /** A run proves too little with fewer answered calls than this, or than this many for each second. */
 const MIN_ANSWERS = 500;
 const MIN_ANSWERS_PER_SECOND = 20;
-/** A run proves too little about transactions if fewer than this have committed writes of several keys. */
+/** A run proves too little about transactions if fewer than this have written several keys at either port. */
 const MIN_COMMITS = 10;
 /** At least this many calls are answered before each fault, and after the last one. */
 const ANSWERS_BETWEEN = 250;
-/** At least this many transactions commit at those times. */
+/** At least this many transactions commit at each port at those times. */
 const COMMITS_BETWEEN = 5;
 const COOLDOWN_MS = 1_000;
 /** The durations of successive faults. Gossip notices only the long ones. */
@@ -163,9 +164,13 @@ async function record({ scenario, nodes, seconds, flags, slowDisk }: Linearizabl
   const coolDown = async () => {
     const enough = clients.answered + ANSWERS_BETWEEN;
     const enoughCommits = transactions.committed + COMMITS_BETWEEN;
+    const enoughRedisCommits = transactions.redisCommitted + COMMITS_BETWEEN;
     await sleep(COOLDOWN_MS);
     await until(`${ANSWERS_BETWEEN} more answers`, () => clients.answered >= enough);
-    await until(`${COMMITS_BETWEEN} more commits`, () => transactions.committed >= enoughCommits);
+    await until(
+      `${COMMITS_BETWEEN} more commits`,
+      () => transactions.committed >= enoughCommits && transactions.redisCommitted >= enoughRedisCommits,
+    );
     const ended = [...members].map((place) => fleet.servers[place]!).find(({ alive }) => !alive);
     if (ended) throw new Error(`a node has ended by itself: ${ended.err.slice(-3).join("; ")}`);
   };
@@ -192,6 +197,7 @@ async function record({ scenario, nodes, seconds, flags, slowDisk }: Linearizabl
     calls,
     failed,
     committed: transactions.committed,
+    redisCommitted: transactions.redisCommitted,
     longestStallMs: clients.longestStallMs,
     faults,
     error,
@@ -212,7 +218,8 @@ async function atRest(fleet: Fleet, members: ReadonlySet<NodeNumber>): Promise<v
 
 /** Returns why a run has failed, one line each. A run passes only if it shows that the history is linearizable. */
 export function problemsOfRun(run: LinearizableRun, outcome: LinearizableOutcome): string[] {
-  const { wrong, undecided, keys, answered, committed, faults, error } = outcome;
+  const { wrong, undecided, keys, answered, faults, error } = outcome;
+  const committed = Math.min(outcome.committed, outcome.redisCommitted);
   const min = Math.max(MIN_ANSWERS, run.seconds * MIN_ANSWERS_PER_SECOND);
   const saved = `of ${counted(keys, "key")}; see ${run.directory}`;
   return [
@@ -220,7 +227,7 @@ export function problemsOfRun(run: LinearizableRun, outcome: LinearizableOutcome
     ...undecided.length > 0 ? [`Porcupine ran out of time for ${undecided.length} ${saved}`] : [],
     ...answered < min ? [`only ${answered} calls were answered, and ${min} are needed`] : [],
     ...committed < MIN_COMMITS
-      ? [`only ${committed} transactions have committed, and ${MIN_COMMITS} are needed`]
+      ? [`only ${committed} transactions have committed at one of the ports, and ${MIN_COMMITS} are needed`]
       : [],
     ...faults.length === 0 && run.scenario !== "calm" ? ["no fault has happened"] : [],
     ...error === null ? [] : [`the run ended early: ${error}`],

@@ -59,11 +59,7 @@ export function interpret(
   const parts = answer === undefined ? ["-TIMEOUT"] : partsOf(answer);
   const errors = parts.filter((part) => part.startsWith("-"));
   if (errors.length === 0) return { reply: parts.join() };
-  if (isRead(command)) return "failed";
-  // If EXEC has an array of replies, the transaction has run at least in part.
-  return Array.isArray(answer) || /^-TIMEOUT|may have taken effect/.test(errors[0]!)
-    ? { reply: null }
-    : "failed";
+  return !isRead(command) && isInDoubt(answer) ? { reply: null } : "failed";
 }
 
 /** The parts of a reply as texts. Only errors that say nothing about the key's value begin with `-`. */
@@ -201,16 +197,27 @@ export class RecordingClients implements AsyncDisposable {
   }
 
   #lineTo(place: NodeNumber): Line {
-    const { security, redisPorts } = this.#fleet;
-    return new Line(
-      () => connectToRedis(security, redisPorts[place]!, CONNECT_MS),
-      () => this.members.has(place),
-    );
+    return lineTo(this.#fleet, this.members, place);
   }
 }
 
+/** Returns a connection to the Redis port of a node, which opens only while the node is among `members`. */
+export function lineTo(
+  { security, redisPorts }: Fleet,
+  members: ReadonlySet<NodeNumber>,
+  place: NodeNumber,
+): Line {
+  return new Line(() => connectToRedis(security, redisPorts[place]!, CONNECT_MS), () => members.has(place));
+}
+
+/** Whether a write may have taken effect, although it got this error or no reply. */
+export function isInDoubt(answer: Answer | undefined): boolean {
+  // If EXEC has an array of replies, the transaction has run at least in part.
+  return answer === undefined || Array.isArray(answer) || /^-TIMEOUT|may have taken effect/.test(`${answer}`);
+}
+
 /** A connection to the Redis port of one node. It never sends a command twice. */
-class Line implements Disposable {
+export class Line implements Disposable {
   #redis: RedisClient | null = null;
 
   constructor(readonly connect: () => Promise<RedisClient>, readonly isMember: () => boolean) {}

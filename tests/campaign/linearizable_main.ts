@@ -40,6 +40,7 @@ const HEADINGS = [
   ">failed",
   ">in doubt",
   ">commits",
+  ">Redis commits",
   ">keys",
   "faults",
   ">longest stall",
@@ -69,12 +70,13 @@ export async function linearizable(flagged: Flagged, terminal: Terminal): Promis
       problems.push(`${scenario}: ${outcome.message}`);
       continue;
     }
-    const { answered, failed, inDoubt, committed, keys, faults, longestStallMs, wrong } = outcome;
+    const { answered, failed, inDoubt, committed, redisCommitted, keys, faults, longestStallMs, wrong } =
+      outcome;
     const found = problemsOfRun(run, outcome);
     problems.push(...found);
     rows.push([
       scenario,
-      ...[answered, failed, inDoubt, committed, keys].map(String),
+      ...[answered, failed, inDoubt, committed, redisCommitted, keys].map(String),
       [...Map.groupBy(faults, String)].map(([noun, all]) => counted(all.length, noun)).join(", ") || "none",
       duration(longestStallMs),
       wrong.length > 0 ? "NOT LINEARIZABLE" : found.length > 0 ? "NOT SHOWN" : "linearizable",

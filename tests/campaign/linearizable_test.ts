@@ -70,6 +70,10 @@ const RIGHT: Readonly<Record<string, readonly Row[]>> = {
     ["transaction", "0?5 0= 2=7", null],
     ["transaction", "0?4 1=9", null],
     ["transaction", "0> 1> 2>", "nil,1,7"],
+    ["transaction", "0~1", "absent"],
+    ["transaction", "2~0", "moved"],
+    ["transaction", "0# 1# 2# 1=", "2"],
+    ["transaction", "0> 1> 2>", "7,nil,nil"],
   ],
   "overlapping": [["INCR", "", "2", 0, 9], ["INCR", "", "1", 1, 8]],
   "doubt-late": [["SET", "1", null], ["GET", "", "nil"], ["GET", "", "1"]],
@@ -87,6 +91,13 @@ const WRONG: Readonly<Record<string, readonly Row[]>> = {
   "half-seen": [["transaction", "0=1 1=1", "", 0, 9], ["transaction", "0> 1>", "1,nil", 1, 8]],
   "half-done": [["transaction", "0=1 1=1", null], ["transaction", "0>", "1"], ["transaction", "1>", "nil"]],
   "write-skew": [["transaction", "0? 1=1", "", 0, 9], ["transaction", "1? 0=2", "", 1, 8]],
+  "half-moved": [["transaction", "0=1", ""], ["transaction", "0~1", "moved", 10, 19], [
+    "transaction",
+    "0# 1#",
+    "2",
+    11,
+    18,
+  ]],
   "stale-read": [["SET", "1", "OK"], ["GETSET", "2", "1"], ["GET", "", "1"]],
   "lost-append": [["APPEND", "1", "1"], ["APPEND", "2", "1"]],
   "doubt-twice": [["INCR", "", null], ["GET", "", "2"]],
@@ -98,7 +109,7 @@ Deno.test("Porcupine accepts right histories, and wrong ones are refused and sav
   using porcupine = await Porcupine.build();
   using scratch = new Scratch();
   const verdicts = await porcupine.check(historyOf({ ...RIGHT, ...WRONG }), scratch.path);
-  assertEquals(verdicts, { keys: 21, wrong: Object.keys(WRONG), undecided: [] });
+  assertEquals(verdicts, { keys: 22, wrong: Object.keys(WRONG), undecided: [] });
   assertEquals(JSON.parse(Deno.readTextFileSync(`${scratch.path}/history.json`)), historyOf(WRONG));
   assertEquals([...Deno.readDirSync(scratch.path)].filter(({ name }) => name.endsWith(".html")).length, 3);
 
@@ -133,7 +144,15 @@ Deno.test("a write without a certain outcome is in doubt, and a refused call is 
 
 Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or has too few answers or commits", () => {
   const run = { scenario: "kill", nodes: 3, seconds: 60, flags: [], directory: "saved" } as const;
-  const counts = { answered: 1_200, failed: 0, inDoubt: 0, committed: 10, keys: 9, longestStallMs: 0 };
+  const counts = {
+    answered: 1_200,
+    failed: 0,
+    inDoubt: 0,
+    committed: 10,
+    redisCommitted: 10,
+    keys: 9,
+    longestStallMs: 0,
+  };
   const good: LinearizableOutcome = { ...counts, wrong: [], undecided: [], faults: ["kill"], error: null };
   assertEquals(problemsOfRun(run, good), []);
   const failures = [
@@ -142,6 +161,7 @@ Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or 
     { error: "x" },
     { faults: [] },
     { committed: 9 },
+    { redisCommitted: 9 },
     {
       answered: 1_199,
     },
@@ -158,7 +178,7 @@ Deno.test(
     const world = new CliWorld();
     const code = await main(["linearizable", "--scenarios", "cut", "--seconds", "1"], world);
     assert(code === 0, world.stdout + world.stderr);
-    assertMatch(world.stdout, /\ncut +\d+ +\d+ +\d+ +\d+ +\d+ +1 cut .* linearizable\n/);
+    assertMatch(world.stdout, /\ncut +\d+ +\d+ +\d+ +\d+ +\d+ +\d+ +1 cut .* linearizable\n/);
   },
 );
 

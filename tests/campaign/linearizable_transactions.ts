@@ -1,7 +1,8 @@
 /**
- * The native clients of the campaign `linearizable`. They run transactions on a group of three keys, and record them.
- * Porcupine treats a group as one object, so a linearizable history of a group is a strictly serializable one of its
- * transactions. `porcupine/transactions.go` explains how a transaction is written down.
+ * The clients of the campaign `linearizable` that run transactions on a group of three keys, and record them. Some use
+ * the native port, and some the Redis port. Porcupine treats a group as one object, so a linearizable history of a
+ * group is a strictly serializable one of its transactions. `porcupine/transactions.go` explains how a transaction is
+ * written down.
  *
  * Like a key of `linearizable_clients.ts`, a group is retired after a few calls in doubt.
  */
@@ -11,10 +12,25 @@ import { DenamoError } from "../../net/client/errors.ts";
 import type { GetResult } from "../../net/client/results.ts";
 import type { Fleet, NodeNumber } from "../real_processes/helpers/fleet.ts";
 import { sleep, until } from "../real_processes/helpers/harness.ts";
-import { AGAIN_MS, MAX_CALLS, MAX_DOUBTS, pick } from "./linearizable_clients.ts";
+import {
+  AGAIN_MS,
+  isInDoubt,
+  type Line,
+  lineTo,
+  MAX_CALLS,
+  MAX_DOUBTS,
+  pick,
+} from "./linearizable_clients.ts";
+import {
+  drawAfterWatch,
+  type DrawnKey,
+  type DrawnTransaction,
+  drawRedisTransaction,
+  readOf,
+} from "./linearizable_redis_transactions.ts";
 import type { RecordedCall } from "./porcupine.ts";
 
-/** How long each of a node's clients waits for a reply. */
+/** How long each of a node's clients at one port waits for a reply. */
 const TIMEOUTS_MS = [1_000, 15_000];
 const KEYS = [0, 1, 2];
 /** The keys of one transaction. A transaction on a single key is an ordinary atomic call. */
@@ -22,6 +38,9 @@ const KEY_SETS = [[0], [1], [2], [0, 1], [1, 2], [2, 0], [0, 1], [1, 2], [2, 0],
 /** What a transaction does to one key: it checks, sets or increments it, in the notation of a history. */
 const OPERATORS = ["?", "?=", "?=", "=", "+", "?+"];
 const DELETE_SHARE = 0.15;
+const WATCH_SHARE = 0.25;
+/** Matches a step that changes a key. */
+const WRITE = /[=+~]/;
 
 interface KeyGroup {
   readonly name: string;
@@ -30,9 +49,9 @@ interface KeyGroup {
 }
 
 /** A client, and the group that it uses at the moment. */
-interface Session {
+interface Session<Connection = Client> {
   readonly number: number;
-  readonly client: Client;
+  readonly client: Connection;
   readonly group: KeyGroup;
 }
 
@@ -40,8 +59,10 @@ interface Session {
 export class TransactionClients implements AsyncDisposable {
   /** The transactions that have committed or are in doubt, and the reads that were answered. */
   readonly calls: RecordedCall[] = [];
-  /** The number of transactions that have committed writes of several keys. */
+  /** The number of native transactions that have committed writes of several keys. */
   committed = 0;
+  /** The same for the Redis port. */
+  redisCommitted = 0;
   /** The number of calls that have certainly had no effect, including the transactions with a failed check. */
   failed = 0;
   readonly #groups: KeyGroup[] = [];
@@ -51,7 +72,11 @@ export class TransactionClients implements AsyncDisposable {
 
   /** Starts clients for the nodes with numbers below `maxNodes`. Only the nodes in `members` get calls. */
   constructor(readonly fleet: Fleet, readonly members: ReadonlySet<NodeNumber>, maxNodes: number) {
-    this.#loops = Array.from({ length: maxNodes * TIMEOUTS_MS.length }, (_, number) => this.#work(number));
+    const count = maxNodes * TIMEOUTS_MS.length;
+    this.#loops = Array.from({ length: count }, (_, number) => [
+      this.#work(number),
+      this.#workAtRedis(count + number, Math.floor(number / TIMEOUTS_MS.length)),
+    ]).flat();
   }
 
   /** Stops the clients, and reads every group at every member. Rejects if a group cannot be read. */
@@ -82,6 +107,56 @@ export class TransactionClients implements AsyncDisposable {
       }
       await sleep(AGAIN_MS);
     }
+  }
+
+  async #workAtRedis(number: number, place: NodeNumber): Promise<void> {
+    using client = lineTo(this.fleet, this.members, place);
+    while (!this.#isStopping) {
+      if (await client.open() && await this.#useRedis({ number, client, group: this.#currentGroup() })) {
+        continue;
+      }
+      client[Symbol.dispose](); // closing the connection cancels a WATCH
+      await sleep(AGAIN_MS);
+    }
+  }
+
+  /** Sends a random transaction to the Redis port. Returns whether it was answered. */
+  async #useRedis(session: Session<Line>): Promise<boolean> {
+    const drawTargets = (): DrawnKey[] =>
+      pick(KEY_SETS).map((number) => ({
+        number,
+        name: keyOf(session, number),
+        value: `${++this.#written}000`,
+      }));
+    const targets = drawTargets();
+    if (Math.random() >= WATCH_SHARE) {
+      return await this.#send(session, drawRedisTransaction(targets)) !== undefined;
+    }
+    const found = await this.#send(session, readOf(targets, true));
+    return typeof found === "string" &&
+      await this.#send(session, drawAfterWatch(targets, found, drawTargets())) !== undefined;
+  }
+
+  /** Returns the reply as {@link DrawnTransaction.replyOf} does. */
+  async #send(
+    session: Session<Line>,
+    { steps, lines, replyOf }: DrawnTransaction,
+  ): Promise<string | null | undefined> {
+    let reply: string | null | undefined;
+    await this.#record(session, steps, async (timeoutMs) => {
+      const answer = await session.client.ask(lines, timeoutMs);
+      reply = answer === undefined ? undefined : replyOf(answer);
+      if (reply !== undefined) return reply;
+      throw new DenamoError({
+        ok: false,
+        code: "closed",
+        message: `${answer}`,
+        definite: !isInDoubt(answer),
+      });
+    });
+    const written = new Set(steps.filter((step) => WRITE.test(step)).map((step) => step[0]));
+    if (typeof reply === "string" && written.size > 1) this.redisCommitted++;
+    return reply;
   }
 
   /** Reads some keys, and commits a random transaction on them. Returns whether both calls were answered. */
@@ -132,7 +207,7 @@ export class TransactionClients implements AsyncDisposable {
 
   /** Makes a call, which returns its reply, or null if a check has failed. Returns whether it was answered. */
   async #record(
-    { number: client, group }: Session,
+    { number: client, group }: Session<unknown>,
     steps: readonly string[],
     call: (timeoutMs: number) => Promise<string | null>,
   ): Promise<boolean> {
@@ -142,15 +217,15 @@ export class TransactionClients implements AsyncDisposable {
       return error;
     });
     const endUs = Math.ceil(performance.now() * 1_000);
-    const isInDoubt = outcome instanceof DenamoError && !outcome.definite &&
-      steps.some((step) => /[=+]/.test(step));
+    const mayHaveWritten = outcome instanceof DenamoError && !outcome.definite &&
+      steps.some((step) => WRITE.test(step));
     const reply = typeof outcome === "string" ? outcome : null;
-    if (reply === null && !isInDoubt) this.failed++;
+    if (reply === null && !mayHaveWritten) this.failed++;
     else {
       const argument = steps.join(" ");
       this.calls.push({ client, key: group.name, command: "transaction", argument, startUs, endUs, reply });
       group.calls++;
-      if (isInDoubt) group.doubts++;
+      if (mayHaveWritten) group.doubts++;
     }
     return !(outcome instanceof DenamoError);
   }
@@ -163,6 +238,6 @@ export class TransactionClients implements AsyncDisposable {
   }
 }
 
-function keyOf({ group }: Session, number: number): string {
+function keyOf({ group }: Session<unknown>, number: number): string {
   return `${group.name}:${number}`;
 }
