@@ -2,7 +2,7 @@
  * A queue for each key. It acts as a fair readers-writer lock for each key: a write waits for earlier entries on its
  * key, and a read waits for the earlier writes and additions. Different keys never wait for each other.
  *
- * It is used to order a client's calls, the commands of a Redis connection (`net/redis/ordering/key_order.ts`), and
+ * It is used to order a client's calls, the commands of a Redis connection (`net/redis/ordering/key_locks.ts`), and
  * the requests that a node coalesces (`actors/kv/coalescer.ts`).
  */
 

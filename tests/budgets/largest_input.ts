@@ -159,7 +159,7 @@ export const STEP_ROWS = rows(`
   geosearch zset fromlonlat 0 0 bybox 99999 99999 km asc withcoord withdist withhash
   geosearchstore none zset fromlonlat 0 0 byradius 99999 km; georadius/georadius_ro zset 0 0 99999 km [asc]
   georadiusbymember/georadiusbymember_ro zset $member 99999 km
-  del/unlink/exists/touch [$name]; memory usage list [samples 1]; expire list 9 [nx]
+  del/unlink/exists/touch [$name]; memory usage list [samples 1]; expire list 9 [nx]; move list 1
   sort_ro list limit 0 1; sort_ro zset alpha; sort list alpha store none; sort set by no [get #]
   eval/eval_ro $endless 0; eval $script 0; eval return 0 [$name]
 `);

@@ -12,7 +12,7 @@ import type { PortAddress, PortDirectory } from "../discovery/port_directory.ts"
 import type { RedisPortOptions } from "../options/port_options.ts";
 import type { Sentinel } from "../discovery/sentinel.ts";
 import type { Receiver } from "../pubsub/subscriptions.ts";
-import type { Watch } from "./watched_key.ts";
+import type { WatchedKeys } from "./watched_key.ts";
 import type { CommandClient, CommandServices } from "./command_client.ts";
 
 export interface ControlClient extends CommandClient, Receiver {
@@ -46,7 +46,7 @@ export interface ControlClient extends CommandClient, Receiver {
   /** The open transaction, which holds the commands queued since MULTI; null if there is none. */
   transaction: { execute(): Promise<RedisReply> } | null;
   /** The keys of WATCH, until the next EXEC, DISCARD or UNWATCH. */
-  watched: Watch | null;
+  watched: WatchedKeys | null;
   readonly runner: {
     /** Runs `work` after the connection's earlier commands that use the same keys. */
     inKeyOrder(

@@ -13,7 +13,7 @@ export interface WatchedKey {
 }
 
 /** The keys that a connection watches. */
-export class Watch {
+export class WatchedKeys {
   /** The keys by their names and databases. */
   readonly keys = new Map<string, WatchedKey>();
   readonly hold: MemoryReservation;
@@ -28,7 +28,7 @@ export class Watch {
   }
 }
 
-export function endWatch(client: { watched: Watch | null }): void {
+export function endWatch(client: { watched: WatchedKeys | null }): void {
   client.watched?.hold.resize(0);
   client.watched = null;
 }

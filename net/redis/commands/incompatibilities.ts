@@ -45,7 +45,8 @@ export function countRefusals(
   const error = errorOf(reply);
   if (error === null) return;
   const found = REASONS.find(([pattern]) => pattern.test(error));
-  if (found !== undefined) incompatibilities.add(found[1], nameOf(words)?.toUpperCase() ?? "other");
+  if (found === undefined) return;
+  incompatibilities.add(found[1], ended ? `MULTI ${ended.label}` : nameOf(words)?.toUpperCase() ?? "other");
 }
 
 function errorOf(reply: RedisReply): string | null {

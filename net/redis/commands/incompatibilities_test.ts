@@ -27,7 +27,7 @@ const CASES: readonly (readonly [commands: string, counted: string | null])[] = 
   ["SORT l BY w*", "several-keys SORT"],
   [`WATCH ${TOO_MANY}; MULTI; EXEC`, "several-keys WATCH"],
   [`SUNIONSTORE ${TOO_MANY}`, "several-keys SUNIONSTORE"],
-  ["MULTI; INCR n; DBSIZE; EXEC", "several-keys EXEC"],
+  ["MULTI; INCR n; DBSIZE; EXEC", "several-keys MULTI DBSIZE+INCR"],
   ["MULTI; SET a 1; FLUSHDB; SET c 1; EXEC", "not-isolated FLUSHDB+SET"],
   [`del ${TOO_MANY}`, "not-isolated DEL"],
   [
@@ -55,7 +55,11 @@ Deno.test("status, the overview and the metrics name each refusal and each run w
     }
     const status = await admin.admin("status", {});
     const metrics = metricsText(nodeMetrics(status));
-    assert(metrics.includes('denamo_redis_refused_commands_total{command="EXEC",reason="several-keys"} 1\n'));
+    assert(
+      metrics.includes(
+        'denamo_redis_refused_commands_total{command="MULTI DBSIZE+INCR",reason="several-keys"} 1\n',
+      ),
+    );
     assert(metrics.includes('denamo_redis_multi_key_transactions_total{commands="FLUSHDB+SET"} 1\n'));
     await (await connect(1)).ask("XADD s");
     await cluster.sleep(5_000);

@@ -4,7 +4,7 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import type { ControlClient } from "../client/control_client.ts";
 import { gather } from "../client/gather.ts";
 import { type Commands, keyless, type RedisCommand } from "../client/resp_command.ts";
-import { endWatch, Watch, type WatchedKey } from "../client/watched_key.ts";
+import { endWatch, type WatchedKey, WatchedKeys } from "../client/watched_key.ts";
 import type { Arguments } from "../datatypes/arguments.ts";
 import { ALL_KEYS } from "../datatypes/command.ts";
 import { idOf } from "../datatypes/key_space.ts";
@@ -22,7 +22,7 @@ const WATCHED_BYTES = 512;
 function beginWatch(client: ControlClient, names: Arguments): RedisReply | Promise<RedisReply> {
   if (client.transaction !== null) throw new ReplyError("ERR WATCH inside MULTI is not allowed");
   const { database, server: { environment: { clock } } } = client;
-  const watched = client.watched ??= new Watch(client.account);
+  const watched = client.watched ??= new WatchedKeys(client.account);
   // Libraries do not send UNWATCH after a failed WATCH, so they must be able to reach EXEC, which clears the failure.
   if (watched.hasFailed) return "OK";
   const added: WatchedKey[] = [];
@@ -50,7 +50,7 @@ function beginWatch(client: ControlClient, names: Arguments): RedisReply | Promi
 }
 
 /** Reserves the memory for one more watched key. Returns why the key cannot be watched, or null. */
-function reserve({ keys, hold }: Watch, name: Uint8Array): ReplyError | null {
+function reserve({ keys, hold }: WatchedKeys, name: Uint8Array): ReplyError | null {
   if (keys.size === LIMITS.transactionKeys) {
     return new ReplyError(`ERR a connection may watch at most ${LIMITS.transactionKeys} keys`);
   }

@@ -8,7 +8,7 @@ import { reportBug } from "../../../actors/calls/bugs.ts";
 import { type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { causeBySize, commandNames, SLOW_REQUEST_MS } from "../../../actors/kv/slow_log.ts";
 import type { OnReplySent } from "../ordering/replies.ts";
-import type { Scheduler } from "../ordering/scheduler.ts";
+import type { PipelineScheduler } from "../ordering/scheduler.ts";
 import { refusalWhileListening } from "../commands/pubsub_commands.ts";
 import { countRefusals } from "../commands/incompatibilities.ts";
 import { movedFor, type Redirects } from "../discovery/slot_map.ts";
@@ -34,10 +34,10 @@ export class CommandRunner {
    * overtake an earlier command for the same key that was answered with MOVED.
    */
   #redirects: Redirects | undefined;
-  readonly #scheduler: Scheduler;
+  readonly #scheduler: PipelineScheduler;
   readonly #session: RunnerSession;
 
-  constructor(session: RunnerSession, scheduler: Scheduler) {
+  constructor(session: RunnerSession, scheduler: PipelineScheduler) {
     this.#session = session;
     this.#scheduler = scheduler;
   }

@@ -48,10 +48,10 @@ import type { MemoryAccount, MemoryGrant, MemoryReservation } from "../../../act
 import { memoryFailure } from "../../../actors/calls/large_calls.ts";
 import { RequestFailed } from "../keys/store.ts";
 import type { SharedBytes } from "../protocol/shared_bytes.ts";
-import { endWatch, type Watch } from "../client/watched_key.ts";
+import { endWatch, type WatchedKeys } from "../client/watched_key.ts";
 import { LoginAllowance } from "./login_allowance.ts";
 import { hasEffect, type OnReplySent, Replies } from "../ordering/replies.ts";
-import { keysOf, Scheduler } from "../ordering/scheduler.ts";
+import { keysOf, PipelineScheduler } from "../ordering/scheduler.ts";
 import { pipelineOrderOf } from "../options/port_options.ts";
 import { requireKnownMasters } from "../commands/known_masters.ts";
 import { withoutRetry } from "../protocol/retry_errors.ts";
@@ -103,7 +103,7 @@ export class Session implements ControlClient, DismissibleSession {
   name = "";
   readonly library = new Map<string, string>();
   transaction: Transaction | null = null;
-  watched: Watch | null = null;
+  watched: WatchedKeys | null = null;
   writes = 0;
   readonly firstMapVersion: number;
   knownMapVersion: number;
@@ -114,7 +114,7 @@ export class Session implements ControlClient, DismissibleSession {
   readonly account: MemoryAccount;
   readonly runner: CommandRunner;
   readonly #input: SessionInput;
-  readonly #scheduler: Scheduler;
+  readonly #scheduler: PipelineScheduler;
   readonly #replies: Replies;
   readonly #output: SessionOutput;
   /**
@@ -153,7 +153,7 @@ export class Session implements ControlClient, DismissibleSession {
         this.close();
       },
     });
-    this.#scheduler = new Scheduler(this, pipelineOrderOf(server.options));
+    this.#scheduler = new PipelineScheduler(this, pipelineOrderOf(server.options));
     this.runner = new CommandRunner(this, this.#scheduler);
     this.#input = new SessionInput(this);
     this.#replies = new Replies(this, (reply) => this.#send(reply), () => this.#onProgress());

@@ -51,7 +51,7 @@ export interface KeyStep extends NamedKey {
   readonly fragments: Fragment[];
 }
 
-export interface Plan {
+export interface KeyPlan {
   /** The steps, in the order of their last commands. */
   readonly steps: readonly KeyStep[];
   readonly fragments: ReadonlyMap<KeyCommand, readonly Fragment[]>;
@@ -98,7 +98,7 @@ export async function planSteps(
   client: CommandClient,
   commands: readonly KeyCommand[],
   watched: readonly NamedKey[] = [],
-): Promise<Plan> {
+): Promise<KeyPlan> {
   const steps = new Map<string, KeyStep>(
     watched.map((own) => [idOf(own.key, own.database), { ...own, fragments: [] }]),
   );

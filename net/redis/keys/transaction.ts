@@ -13,7 +13,7 @@ import { MAX_KEYS, replyBytesOf } from "../client/gather.ts";
 import { publishCommitted } from "../client/publishing.ts";
 import type { CommandCall } from "../client/resp_command.ts";
 import { forEachInSlices } from "../client/scheduling.ts";
-import type { Watch } from "../client/watched_key.ts";
+import type { WatchedKeys } from "../client/watched_key.ts";
 import { type Arguments, word } from "../datatypes/arguments.ts";
 import { NULL_ARRAY, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import { SMALL_ARGUMENT_BYTES } from "../protocol/command_reader.ts";
@@ -41,7 +41,7 @@ const WITHOUT_MULTI =
 
 export class Transaction {
   readonly #client: ControlClient;
-  readonly #watched: Watch | null;
+  readonly #watched: WatchedKeys | null;
   readonly #calls: CommandCall[] = [];
   readonly #slab = new Slab(LIMITS.idleBufferBytes, SMALL_ARGUMENT_BYTES);
   readonly #uses = new KeyUses();
@@ -63,6 +63,12 @@ export class Transaction {
 
   get calls(): readonly CommandCall[] {
     return this.#calls;
+  }
+
+  /** Names the transaction in the metrics, by its first few distinct commands in alphabetical order. */
+  get label(): string {
+    const different = new Map(this.#calls.values().map(({ command, words }) => [command, words[0]]));
+    return different.values().take(MAX_NAMES).map(word).toArray().sort().join("+").toUpperCase();
   }
 
   /**
@@ -157,7 +163,7 @@ export class Transaction {
         throw new ReplyError(`${DISCARDED} ${error.failure.message}. ${WITHOUT_MULTI}`);
       }
     }
-    client.server.options.metrics.incompatibilities.add("not-isolated", namesOf(this.#calls));
+    client.server.options.metrics.incompatibilities.add("not-isolated", this.label);
     return await new SplitTransaction(client, commands).run();
   }
 
@@ -216,10 +222,4 @@ function usesOneKey(commands: readonly QueuedCommand[]): boolean {
     const key = stepKeyOf(data);
     return key !== null && data.database === first!.database && equalBytes(key, first!.keys[0]!);
   });
-}
-
-/** Builds a transaction's label for the metrics from its first few distinct command names, sorted alphabetically. */
-function namesOf(calls: readonly CommandCall[]): string {
-  const different = new Map(calls.values().map(({ command, words }) => [command, words[0]]));
-  return different.values().take(MAX_NAMES).map(word).toArray().sort().join("+").toUpperCase();
 }

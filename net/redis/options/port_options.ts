@@ -63,7 +63,7 @@ export interface RedisPortOptions {
  *
  * - `strict`: each command waits for the reply to the previous one.
  * - `sequence`: the order in which they were sent, except in a bulk load (`../ordering/scheduler.ts`).
- * - `by-key`: only commands with the same key or `{tag}` keep their order (`../ordering/key_order.ts`).
+ * - `by-key`: only commands with the same key or `{tag}` keep their order (`../ordering/key_locks.ts`).
  */
 export type PipelineOrder = "strict" | "sequence" | "by-key";
 

@@ -12,7 +12,7 @@
  * one transaction (`grouping.ts`). A cluster of one node rarely needs that: a write's turn ends when it is in the
  * log, so that the next writes share its sync (`KvChange.onApplied`). Its reply still waits for the sync.
  *
- * Some commands keep only the order of their key or `{tag}` (`key_order.ts`): those of a bulk load
+ * Some commands keep only the order of their key or `{tag}` (`key_locks.ts`): those of a bulk load
  * (`../keys/bulk_load.ts`), and all with `resp.ordered: false`. A command that changes the database, the protocol or
  * the user runs alone, so every command sees the settings that apply at its position.
  *
@@ -33,7 +33,7 @@ import { sharedKeyOf, stepKeyOf } from "../keys/plan.ts";
 import type { PipelineOrder } from "../options/port_options.ts";
 import { BulkWidth } from "./bulk_width.ts";
 import { Grouping, type GroupMember } from "./grouping.ts";
-import { KeyOrder } from "./key_order.ts";
+import { KeyLocks } from "./key_locks.ts";
 import { type ReadingClient, runTogether, type SharedCall } from "./shared_step.ts";
 
 /** The total weight of a connection's commands. A command with this weight runs alone. */
@@ -85,12 +85,12 @@ interface Task extends GroupMember {
   state: "waiting" | "running" | "applied" | "answered";
 }
 
-export class Scheduler {
+export class PipelineScheduler {
   readonly #inFlight = new InFlight();
   readonly #waiting: Task[] = [];
   /** The tasks that have begun, from the first that has no reply. */
   readonly #begun: Task[] = [];
-  readonly #keyOrder = new KeyOrder<SharedCall>();
+  readonly #keyLocks = new KeyLocks<SharedCall>();
   readonly #width = new BulkWidth();
   readonly #grouping: Grouping;
   #lastRun: Run = { command: null, length: 0 };
@@ -234,7 +234,7 @@ export class Scheduler {
   #beginLoose(task: Task): boolean {
     const { call } = task;
     const key = call && sharedKeyOf(call);
-    const joins = key !== null && this.#keyOrder.findJoinable(key, !call!.command.isWrite) !== null;
+    const joins = key !== null && this.#keyLocks.findJoinable(key, !call!.command.isWrite) !== null;
     if (!joins && !this.#hasKeysFor(task)) return false;
     this.#runningRun = task.run;
     this.#start(this.#take(1, joins ? 0 : task.keys.length), key);
@@ -282,12 +282,12 @@ export class Scheduler {
       const { keys, work, answer } = tasks[0]!;
       // A command with so many keys runs alone, so it need not be queued for each of them.
       const ordered = keys.length < MAX_KEYS ? keys : [];
-      return answer(this.#keyOrder.run(ordered, () => this.session.whenRead(work), isRead));
+      return answer(this.#keyLocks.run(ordered, () => this.session.whenRead(work), isRead));
     }
     if (this.order === "sequence" && !this.#grouping.hasPeers()) {
       for (const task of tasks) task.onApplied = () => this.#onApplied(task);
     }
-    this.#keyOrder.share(key, tasks as readonly SharedCall[], this.#runTogether, isRead);
+    this.#keyLocks.share(key, tasks as readonly SharedCall[], this.#runTogether, isRead);
   }
 
   readonly #runTogether = (calls: readonly SharedCall[]): Promise<void> =>

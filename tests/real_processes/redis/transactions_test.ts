@@ -32,7 +32,7 @@ Deno.test("ioredis and node-redis run a transaction on two keys, and show the ad
   assertEquals([await io.mget("a", "b0"), await node.mGet(["a", "b0"])], [["-2", null], ["-2", null]]);
   const { incompatibilities }: NodeStatus = JSON.parse(await fleet.command(0, ["status"]));
   assertEquals(incompatibilities.filter(({ reason }) => reason === "several-keys"), [
-    { reason: "several-keys", command: "EXEC", count: 2 },
+    { reason: "several-keys", command: "MULTI DECR+INCR", count: 2 },
   ]);
 });
 

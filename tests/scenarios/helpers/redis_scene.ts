@@ -13,7 +13,7 @@ export const RACES = 300;
 export const SHORT_RACES = 60;
 const JITTER = { delayMinMs: 0, delayMaxMs: 5 };
 
-export interface Scene extends Stage {
+export interface RedisScene extends Stage {
   /** Opens a connection to a node. Successive numbers choose the nodes in turn. */
   connect(number: number): Promise<RedisClient>;
 }
@@ -23,7 +23,7 @@ export function times<T>(count: number, make: (index: number) => T): T[] {
 }
 
 export async function play<T>(
-  race: (scene: Scene) => Promise<T>,
+  race: (scene: RedisScene) => Promise<T>,
   nodes: number = 3,
   resp: Partial<RespOptions> = {},
   node: NodeOptions = {},

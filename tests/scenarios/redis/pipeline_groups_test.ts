@@ -6,7 +6,7 @@ import type { RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { Grouping } from "../../../net/redis/ordering/grouping.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { substituteMethod } from "../../../storage/util/testing/substitute.ts";
-import { play, type Scene, times } from "../helpers/redis_scene.ts";
+import { play, type RedisScene, times } from "../helpers/redis_scene.ts";
 import { nodeName } from "../helpers/stage.ts";
 
 /** The default timeout of go-redis, after which it sends a whole pipeline again. */
@@ -105,7 +105,7 @@ Deno.test("with a node down, and beside conflicting connections, 1,000 increment
   }));
 
 /** Ten connections each send short pipelines that touch one hot key. Returns how long that takes. */
-async function shareHotKey({ connect, world }: Scene): Promise<number> {
+async function shareHotKey({ connect, world }: RedisScene): Promise<number> {
   const clients = await Promise.all(times(10, connect));
   const send = async (client: RedisClient, id: number): Promise<void> => {
     for (let round = 0; round < 60; round++) {

@@ -16,11 +16,11 @@ import {
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
-import { play, RACES, type Scene, SHORT_RACES, times } from "../helpers/redis_scene.ts";
+import { play, RACES, type RedisScene, SHORT_RACES, times } from "../helpers/redis_scene.ts";
 import { nodeName } from "../helpers/stage.ts";
 
 /** Three workers add to a balance under a lock. Returns the number of lost updates. */
-async function updateUnderLock({ connect }: Scene): Promise<number> {
+async function updateUnderLock({ connect }: RedisScene): Promise<number> {
   const accounts = 10;
   const workers = await Promise.all(times(3, connect));
   let sum = 0;
@@ -41,7 +41,7 @@ async function updateUnderLock({ connect }: Scene): Promise<number> {
 }
 
 /** A producer writes each job's record and then queues the job. Returns how many records the consumer did not find. */
-async function consumeJobs({ connect }: Scene, jobs: number = RACES): Promise<number> {
+async function consumeJobs({ connect }: RedisScene, jobs: number = RACES): Promise<number> {
   const producer = await connect(0);
   const consumer = await connect(1);
   let missing = 0;
@@ -76,7 +76,7 @@ Deno.test("with resp.ordered: false, a job can be queued before its record is wr
  * Sends a pipeline. Returns the key of each step, or the number of keys of a transaction, and how many others were
  * running when it began.
  */
-async function traceSteps({ connect }: Scene, commands: readonly string[]): Promise<[string, number][]> {
+async function traceSteps({ connect }: RedisScene, commands: readonly string[]): Promise<[string, number][]> {
   const steps: [string, number][] = [];
   let running = 0;
   substituteMethod(
@@ -177,7 +177,7 @@ Deno.test("a bulk load that alternates between two collections shares steps", as
 // --- shared steps ---------------------------------------------------------------------------------------------
 
 /** Pipelines raise two counters in turn. Returns how often another client saw one counter two steps ahead. */
-async function watchCounters({ connect }: Scene): Promise<number> {
+async function watchCounters({ connect }: RedisScene): Promise<number> {
   const writer = await connect(0);
   const reader = await connect(1);
   let isWriting = true;
@@ -203,7 +203,7 @@ Deno.test("planted bug: each key of a pipeline keeps only its own order", async 
 });
 
 /** Pipelines set 17 values, each followed by its flag. Returns in how many rounds a reader saw a flag first. */
-async function raiseFlags({ connect }: Scene): Promise<number> {
+async function raiseFlags({ connect }: RedisScene): Promise<number> {
   const [writer, reader] = [await connect(0), await connect(1)];
   let wrong = 0;
   for (let round = 1; round <= RACES; round++) {
@@ -228,7 +228,7 @@ Deno.test("in a run of 34 commands, no flag is seen before its value", async () 
  * batches full, and one owner's disk is full, so that reads go to the leaders too. Returns how often the data was older
  * than the flag.
  */
-async function readFlagAndData({ connect, sleep, world }: Scene): Promise<number> {
+async function readFlagAndData({ connect, sleep, world }: RedisScene): Promise<number> {
   // A port keeps busy keys out of small groups, so force the group.
   substituteMethod(Grouping.prototype, "count", () => (waiting) => waiting.length === 4 ? 4 : 0);
   const { random } = world.environment("test");
@@ -305,7 +305,7 @@ Deno.test("in a cluster of one node, the writes of a pipeline share syncs", asyn
  * Cuts the power of the first node during pipelines, while its disk is slow. Returns how many writes of each pipeline
  * have survived, or NaN if one is missing although a later one has survived.
  */
-async function cutPower({ connect, cluster, world, sleep, until }: Scene): Promise<number[]> {
+async function cutPower({ connect, cluster, world, sleep, until }: RedisScene): Promise<number[]> {
   const lengths: number[] = [];
   for (let round = 0; round < 20; round++) {
     Object.assign(world.disk(nodeName(0)).faults, SLOW_SYNC);
@@ -345,7 +345,7 @@ Deno.test("planted bug: a write's turn ends before its sync, although the cluste
 const LONG_SCRIPT = "EVAL for\ti=1,2e6\tdo\tend\treturn(redis.call('incr',KEYS[1])) 1 count";
 
 /** Each long script ends its shared step early. Returns the count that another client sees once `done` is set. */
-async function countWhenDone({ connect, world }: Scene): Promise<number> {
+async function countWhenDone({ connect, world }: RedisScene): Promise<number> {
   Object.assign(world.disk(nodeName(0)).faults, SLOW_SYNC);
   const reader = await connect(0);
   const written = (await connect(0)).pipeline(["SET done 0", ...times(6, () => LONG_SCRIPT), "SET done 1"]);

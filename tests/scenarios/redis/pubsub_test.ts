@@ -11,7 +11,7 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { removeSubstitutes, substituteMethod } from "../../../storage/util/testing/substitute.ts";
 import { idOf } from "../../../net/testing/harness.ts";
-import { Scheduler } from "../../../net/redis/ordering/scheduler.ts";
+import { PipelineScheduler } from "../../../net/redis/ordering/scheduler.ts";
 import type { RespOptions } from "../../../actors/node/options.ts";
 import { PUBLISH_TIMEOUT_MS } from "../../../actors/calls/timeouts.ts";
 import { MessageRelay } from "../../../net/redis/pubsub/relay.ts";
@@ -359,11 +359,15 @@ for (const [how, resp] of [["by default", {}], ["with resp.ordered: false", { or
 
   Deno.test(`planted bug: ${how}, PUBLISH does not wait for earlier commands`, async () => {
     const plant = () =>
-      substituteMethod(Scheduler.prototype, "announce", (announce) =>
-        function (this: Scheduler, ...given) {
-          const demand = announce.apply(this, given);
-          return { ...demand, room: demand.weight };
-        });
+      substituteMethod(
+        PipelineScheduler.prototype,
+        "announce",
+        (announce) =>
+          function (this: PipelineScheduler, ...given) {
+            const demand = announce.apply(this, given);
+            return { ...demand, room: demand.weight };
+          },
+      );
     await assertCaught(plant, () => announce(resp), "the message came before the write");
   });
 }

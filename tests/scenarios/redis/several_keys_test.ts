@@ -10,7 +10,7 @@ import {
   substituteMethod,
   testWithSubstitutes,
 } from "../../../storage/util/testing/substitute.ts";
-import { play, RACES, type Scene, SHORT_RACES, times } from "../helpers/redis_scene.ts";
+import { play, RACES, type RedisScene, SHORT_RACES, times } from "../helpers/redis_scene.ts";
 
 /** Plays one round of a race with three clients at different nodes, and returns whether it went wrong. */
 type Round = (clients: readonly [RedisClient, RedisClient, RedisClient], n: number) => Promise<boolean>;
@@ -51,7 +51,7 @@ const ROUNDS: Readonly<Record<string, Round>> = {
   },
 };
 
-async function countWrong({ connect }: Scene, round: Round, count: number): Promise<number> {
+async function countWrong({ connect }: RedisScene, round: Round, count: number): Promise<number> {
   const clients = [await connect(0), await connect(1), await connect(2)] as const;
   let wrong = 0;
   for (let n = 0; n < count; n++) wrong += Number(await round(clients, n));

@@ -1,5 +1,6 @@
 // Sends one pipeline of INCRs with the default options of go-redis, for
-// tests/real_processes/redis/night/long_pipeline_test.ts. The arguments are a port and the number of keys.
+// tests/real_processes/redis/night/long_pipeline_test.ts. The arguments are a port, the number of keys, and whether an
+// EXPIRE follows each INCR.
 package main
 
 import (
@@ -8,6 +9,7 @@ import (
 	"log"
 	"os"
 	"strconv"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -20,7 +22,11 @@ func main() {
 	}
 	pipeline := redis.NewClient(&redis.Options{Addr: "127.0.0.1:" + os.Args[1]}).Pipeline()
 	for index := 0; index < count; index++ {
-		pipeline.Incr(ctx, fmt.Sprintf("go-redis:%d", index))
+		key := fmt.Sprintf("go-redis:%d:%d", count, index)
+		pipeline.Incr(ctx, key)
+		if os.Args[3] == "true" {
+			pipeline.Expire(ctx, key, time.Hour)
+		}
 	}
 	if _, err := pipeline.Exec(ctx); err != nil {
 		log.Fatal(err)

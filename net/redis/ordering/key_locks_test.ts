@@ -1,11 +1,11 @@
 import { macrotask } from "../../../storage/env/real/clock.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals, assertThrows } from "../../../storage/util/testing/assert.ts";
-import { KeyOrder } from "./key_order.ts";
+import { KeyLocks } from "./key_locks.ts";
 import { simulated } from "../testing/simulated.ts";
 
 Deno.test("a task waits for the earlier tasks that share a key with it", async () => {
-  const order = new KeyOrder();
+  const order = new KeyLocks();
   const running = new Map<string, () => void>();
   for (const name of ["a", "b", "aab", "c", "bc"]) {
     const keys = [...name].map(encodeUtf8);
@@ -22,7 +22,7 @@ Deno.test("a task waits for the earlier tasks that share a key with it", async (
 });
 
 Deno.test("a task that fails, or ends at once, frees its keys", async () => {
-  const order = new KeyOrder();
+  const order = new KeyLocks();
   const keys = [encodeUtf8("a")];
   assertThrows(() => order.run(keys, () => JSON.parse("")), SyntaxError);
   assertEquals(order.run(keys, () => 1), 1);
@@ -32,7 +32,7 @@ Deno.test("a task that fails, or ends at once, frees its keys", async () => {
 });
 
 Deno.test("items join a shared task while it waits, but never overtake another task of their key", async () => {
-  const order = new KeyOrder<string>();
+  const order = new KeyLocks<string>();
   const key = encodeUtf8("k");
   const runs: string[] = [];
   const work = (items: readonly string[]) => {
@@ -49,7 +49,7 @@ Deno.test("items join a shared task while it waits, but never overtake another t
 
 for (const method of ["run", "share"] as const) {
   Deno.test(`${method}: reads of a tag keep their order with its writes, and with reads of the same key`, async () => {
-    const order = new KeyOrder<string>();
+    const order = new KeyLocks<string>();
     const running: { name: string; end: () => void }[] = [];
     const work = (items: readonly string[]) =>
       new Promise<void>((end) => running.push({ name: items.join("+"), end }));

@@ -21,7 +21,7 @@ interface Task<I> {
  * exclusively. Reads of one key stay in order, so that a later read never returns an older value.
  * `Replies.reservationOf` relies on that order too.
  */
-export class KeyOrder<I> {
+export class KeyLocks<I> {
   readonly #keys = new KeyQueue<Task<I>>(({ value: task }) => {
     if (--task.waitsFor === 0) task.begin!();
   });
