@@ -60,7 +60,8 @@ Deno.test("an intent survives encoding and outlining, with its content type and 
 Deno.test("a held key is neither deleted nor pruned, and the expirer finds it when its intent is overdue", () => {
   const held = prepare(null, { next: null });
   assertEquals([isDeleted(held), hasLongHistory(held, 0), withoutHistory(held)], [false, false, held]);
-  assertEquals(expiresAt(held), findIntent(held.siblings)!.wallMs + ORPHAN_MS);
+  const { wallMs, intent } = findIntent(held.siblings)!;
+  assertEquals(expiresAt(held), Math.min(wallMs, Math.ceil(intent.attempt.beganUs / 1_000)) + ORPHAN_MS);
 });
 
 Deno.test("a racing put stays beside the commit, and a racing set comes after it", () => {

@@ -283,7 +283,7 @@ Deno.test("INFO counts hits, misses, expired keys, and the keys of each database
   withCluster(async (connect, cluster) => {
     const clients = [await connect(0), await connect(1), await connect(2)];
     const client = clients[0]!;
-    await send(client, "SET a v|SET b v EX 1000|SET c v EX 3000|SET brief v PX 1|SELECT 9|HSET h f v");
+    await send(client, "SET a v|SET b v EX 1000|SET c v EX 3000|SET brief v PX 500|SELECT 9|HSET h f v");
     await cluster.sleep(5_000);
     const [, , , , stats] = await send(client, "HGET h other|GET a|EXISTS h x y|INCR n|INFO stats");
     assertMatch(stats as string, /keyspace_hits:2\r\nkeyspace_misses:3\r\n/);

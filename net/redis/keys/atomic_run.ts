@@ -15,6 +15,7 @@
  */
 
 import { firstReadBytes } from "../../../actors/calls/large_calls.ts";
+import type { Shown } from "../../../actors/dynamo/object/conflicts.ts";
 import { storedKeyOf } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Shortcut, TransactionPart } from "../../../actors/dynamo/transaction/transaction.ts";
 import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
@@ -23,7 +24,7 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import { clientNumberOf, forEachInSlices } from "../client/scheduling.ts";
 import { type Arguments, word } from "../datatypes/arguments.ts";
-import { type FoundValue, idOf, TOO_MANY_KEYS } from "../datatypes/key_space.ts";
+import { idOf, TOO_MANY_KEYS } from "../datatypes/key_space.ts";
 import type { EncodedReply, RedisReply } from "../datatypes/reply.ts";
 import { findDataCommand } from "../datatypes/step.ts";
 import { type OnMessages, runComputed } from "./computed_run.ts";
@@ -170,7 +171,7 @@ export async function runSteps(
       const [answer] = result.answers;
       if (answer) decodeReplies(answer).forEach((reply, index) => step.fragments[index]!.reply = reply);
       else if (isLoneGet(step)) step.fragments[0]!.reply = replyToGet(countRead(client, result));
-      else if (step.fragments.length > 0) await answerReads(client, step, countRead(client, result), hold);
+      else await answerReads(client, step, result, hold);
     }
   }
   return commands.map((command) => joinReplies(fragments.get(command)!));
@@ -187,10 +188,11 @@ function isLoneGet({ fragments }: KeyStep): boolean {
 async function answerReads(
   client: CommandClient,
   { key, fragments }: KeyStep,
-  found: FoundValue | null,
+  read: Shown,
   hold: MemoryReservation,
 ): Promise<void> {
   for (const [index, fragment] of fragments.entries()) {
+    const found = countRead(client, read);
     const paidBytes = index === fragments.length - 1 ? found?.value.length ?? 0 : 0;
     try {
       fragment.reply = (await runHere(client, [[key, found]], [fragment.words], { hold }, paidBytes))[0]!;
