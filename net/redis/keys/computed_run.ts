@@ -26,7 +26,7 @@ import { type KeyState, StepAborted, type StepGuard } from "../datatypes/key_spa
 import type { EncodedReply } from "../datatypes/reply.ts";
 import { openSpace, runTimed, withinWork } from "./local_step.ts";
 import type { KeyCommand, NamedKey } from "./plan.ts";
-import { foundIn, RequestFailed, requireTransactions, takeMemory, transact } from "./store.ts";
+import { foundIn, RequestFailed, takeMemory, transact } from "./store.ts";
 
 /** Takes the messages that the script at this position among the commands has published. */
 export type OnMessages = (position: number, messages: readonly Publication[]) => void;
@@ -34,10 +34,6 @@ export type OnMessages = (position: number, messages: readonly Publication[]) =>
 const TOO_MANY_ROUNDS = definiteFailure(
   "bad-request",
   `the script still uses other keys that are not in KEYS after ${LIMITS.scriptRounds} rounds; nothing was changed`,
-);
-const NO_TURN = definiteFailure(
-  "overloaded",
-  "too many commands are waiting for these keys; nothing was changed",
 );
 
 /** Returns the reply to each command; null if a watched key has changed. @throws {RequestFailed} */
@@ -55,9 +51,6 @@ export async function runComputed(
     if ("missingKeys" in first) parts = first.missingKeys.map((key) => ({ key, watched: undefined }));
   }
   if (parts.length > 0) {
-    requireTransactions(client);
-    using turn = await client.server.keyTurns.take(writtenKeysOf(commands), LIMITS.defaultDeadlineMs);
-    if (turn === null) throw new RequestFailed(NO_TURN);
     let rounds = 0;
     const compute = async (stored: readonly Uint8Array[], read: readonly Shown[]): Promise<Computation> => {
       rounds = stored.length === parts.length ? 1 : rounds + 1;
@@ -70,8 +63,10 @@ export async function runComputed(
     };
     const reads = parts.map((part) => ({ ...part, checks: [], changes: [], showsValues: true }));
     const calls = commands.map(({ words }) => words);
-    const outcome = await transact(client, { kind: "transaction", parts: reads, compute }, hold, calls)
-      .finally(() => evaluator.end());
+    const request = { kind: "transaction", parts: reads, compute } as const;
+    const outcome = await transact(client, request, hold, calls, writtenKeysOf(commands)).finally(() =>
+      evaluator.end()
+    );
     if (!outcome.isCommitted) return null;
   }
   const { replies, messages } = evaluator.takeResult();

@@ -294,38 +294,49 @@ function checkStepSize(sizeBytes: number): void {
 }
 
 /** @throws {RequestFailed} if a rolling upgrade holds transactions back, and is not about to end */
-export function requireTransactions({ server }: CommandClient): void {
+function requireTransactions({ server }: CommandClient): void {
   const closed = server.options.transactionGate?.knock();
   if (closed && !closed.isOpening) throw new RequestFailed(definiteFailure("upgrading", closed.message));
 }
+
+const NO_TURN = definiteFailure(
+  "overloaded",
+  "too many commands are waiting for these keys; nothing was changed",
+);
 
 /**
  * Runs a transaction (`actors/dynamo/transaction/transaction.ts`), and charges its outcome to `hold`. `calls` label it
  * in traces.
  *
+ * @param written the distinct stored keys that it is known to write
  * @throws {RequestFailed}
  */
-export function transact(
+export async function transact(
   client: CommandClient,
   request: KvTransaction,
   hold: MemoryReservation,
   calls: readonly Arguments[],
+  written: readonly Uint8Array[] = request.parts.filter(({ changes }) => changes.length > 0).map(({ key }) =>
+    key
+  ),
 ): Promise<TransactionSuccess> {
-  return new Promise((resolve, reject) => {
-    if (request.shortcut === undefined) requireTransactions(client);
-    for (const { key, changes } of request.parts) {
-      client.refuseIfStale(changes.length > 0 || request.compute ? key : undefined);
-    }
-    client.server.kv.submit(client.user, request, {
+  const { kv, keyTurns } = client.server;
+  const isShortcut = request.shortcut !== undefined;
+  if (!isShortcut) requireTransactions(client);
+  // A shortcut must meet the other transactions, because that is how its port learns which keys are busy.
+  using turn = isShortcut || written.length === 0 ? undefined : await keyTurns.take(written);
+  if (turn === null) throw new RequestFailed(NO_TURN);
+  client.refuseIfStale();
+  for (const key of written) client.refuseIfStale(key);
+  const outcome = await new Promise<KvOutcome<"transaction">>((answer) =>
+    kv.submit(client.user, request, {
       from: client,
       calls,
       contextFor: "port",
       memory: () => hold,
-      isRetried: (failure) => request.shortcut !== undefined || isBeyondOneKey(failure),
-      answer(outcome) {
-        if (outcome.ok) resolve(outcome);
-        else reject(new RequestFailed(outcome));
-      },
-    });
-  });
+      isRetried: (failure) => isShortcut || isBeyondOneKey(failure),
+      answer,
+    })
+  );
+  return unwrap<TransactionSuccess>(outcome);
 }
