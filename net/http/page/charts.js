@@ -1,6 +1,6 @@
 /** Charts of the last hours. They stop updating while the mouse is over them, or the user has selected a range. */
 
-import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./preact.js";
 import { useEscape } from "./controls.js";
 import { Mark } from "./ring.js";
 import { Heading } from "./source.js";
@@ -272,9 +272,9 @@ function Chart({ chart, lines, samples, news, range, isPointed, onChoose, onPoin
     plot.current.setData(dataOf(props.current), false);
     plot.current.setScale("x", { min: range.fromMs / 1_000, max: range.toMs / 1_000 });
   }, [samples]);
-  useEffect(() => {
-    // Hide the cursor. Otherwise `uPlot` would report it again with the next data.
-    if (!isPointed) plot.current.setCursor({ left: -10, top: -10 }, false);
+  useLayoutEffect(() => {
+    // Hide the cursor before the next data arrives. Otherwise `uPlot` would report it again.
+    if (!isPointed) plot.current?.setCursor({ left: -10, top: -10 }, false);
   }, [isPointed]);
   const onKeyDown = (event) => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
