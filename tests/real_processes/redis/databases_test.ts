@@ -50,7 +50,7 @@ Deno.test("real clients use the databases of the Redis port", async (t) => {
   );
 
   await t.step({
-    name: "redis-cli --scan and --bigkeys show true figures, and --stat works without a count of keys",
+    name: "redis-cli --scan, --bigkeys and --stat show true figures",
     ignore: !isInstalled("redis-cli"),
     async fn() {
       await database1.pipeline().hset("cart", "a", 1, "b", 2).rpush("queue", 1, 2, 3).set("name", "denamo")
@@ -62,7 +62,7 @@ Deno.test("real clients use the databases of the Redis port", async (t) => {
       ) {
         assertMatch(sizes, line);
       }
-      const line = /^0 +[\d.]+[MG] +\d+ +0 +\d+ \(\+\d+\) +\d+/m; // keys, memory, clients, blocked, requests, ...
+      const line = /^4 +[\d.]+[MG] +\d+ +0 +\d+ \(\+\d+\) +\d+/m; // keys, memory, clients, blocked, requests, ...
       const stat = await redisCli(port, "--stat -i 0.01", line);
       assert(line.test(stat), stat);
     },

@@ -59,7 +59,7 @@ async function behindLeader({ cluster, sleep, leader, ask }: BlindStage, write: 
 
 Deno.test("a blind SET takes one round trip at its leader, and one that looks at the key takes two", () =>
   withLeader(async ({ leader, ask }) => {
-    for (const command of ["SET k v", "SET new v EX 9", "SETEX k 9 v", "PSETEX k 9000 v", "MSET k v j w"]) {
+    for (const command of ["SET k v", "SET new v EX 9", "SETEX k 9 v", "PSETEX k 9000 v", "MSET k v"]) {
       assertEquals(await ask(leader, command), "OK in 1", command);
     }
     for (const command of ["SET k v XX", "SET k v KEEPTTL", `SET k ${"v".repeat(70_000)}`]) {

@@ -12,7 +12,7 @@ import type { DiskOperation } from "../../../storage/env/simulated/disk.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { nodeName, others, replicasOf, type Stage, statusOf } from "../helpers/stage.ts";
-import { onAtomicStage, redisAt } from "../helpers/counter_clients.ts";
+import { maxTerms, onAtomicStage, redisAt } from "../helpers/counter_clients.ts";
 
 const VALUE = "x".repeat(1_000);
 const SMALL = {
@@ -111,5 +111,5 @@ Deno.test("a store that refuses writes only because its flushes are behind keeps
       await stage.sleep(100);
     }
     assert(waits.counts["repeated change"] > 0, "the store was not overloaded");
-    assertEquals(terms.length, 1);
+    assertEquals(maxTerms(terms), 1);
   }));
