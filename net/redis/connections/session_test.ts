@@ -71,7 +71,7 @@ function served(
     busyKeys: new Map(),
     subscriptions: { countOf: () => 0 },
     stalls: new Stalls(fake().clock),
-    kv: { ask, submit },
+    kv: { ask, submit, callsInFlight: 0 },
   };
   const session = new Session(1, connection, server as unknown as SessionServices);
   const replies = session.run().then(() => received);

@@ -25,6 +25,8 @@ import type { ReadingClient } from "./shared_step.ts";
 
 /** How long a turn takes, roughly in round trips. A sync counts as one. */
 const COST = { read: 1, write: 3, readGroup: 2, writeGroup: 6 };
+/** With each turn, the count of other calls fades by this factor. */
+const CALLS_DECAY = 0.9;
 /** The total size of a group's commands. */
 const MAX_BYTES = 1024 * 1024;
 /** How often a connection asks whether an upgrade has ended. */
@@ -56,6 +58,8 @@ export class Grouping {
   #maxKeys: number = LIMITS.transactionKeys;
   /** In a cluster of one node: how many of the next turns are known not to be worth a group. */
   #skippedTurns = 0;
+  /** How many other calls the port has recently had in flight when a turn began. */
+  #otherCalls = 0;
   #isUpgrading = true;
   #knockAt = -Infinity;
 
@@ -80,14 +84,15 @@ export class Grouping {
     waiting: readonly Member[],
     isExcluded: (member: Member) => boolean,
   ): number {
+    this.#otherCalls = Math.max(this.client.server.kv.callsInFlight, CALLS_DECAY * this.#otherCalls);
     if (waiting.length < 2 || this.client.isClosed) return 0;
     const hasPeers = this.hasPeers();
-    if (!hasPeers && this.#skippedTurns-- > 0) return 0;
+    if (!hasPeers && (this.#skippedTurns-- > 0 || !waiting[0]!.call?.command.isWrite)) return 0;
     const { busyKeys, environment: { clock } } = this.client.server;
     const mayWrite = !this.isUpgrading;
     const busySince = clock.now() - BUSY_MS;
     const isBusy = (key: Uint8Array): boolean => (busyKeys.get(decodeLatin1(key)) ?? -Infinity) > busySince;
-    const tally = new Tally();
+    const tally = new Tally(hasPeers ? 1 + this.#otherCalls : 1);
     /** The result if the group must end before the first busy key. */
     let calmCount: number | undefined;
     for (const member of waiting) {
@@ -174,6 +179,12 @@ class Tally {
   #turnCost = 0;
   #turnKey: Uint8Array | null = null;
 
+  /**
+   * @param minGain how many times faster a group must be. It costs more CPU time than its commands, and takes that from
+   *   the other calls that are in flight.
+   */
+  constructor(readonly minGain: number) {}
+
   add({ command: { isWrite }, keys }: CommandCall, sizeBytes: number): void {
     const isOnOneKey = keys.length === 1;
     if (!isOnOneKey || this.#turnKey === null || !equalBytes(this.#turnKey, keys[0]!)) {
@@ -190,10 +201,10 @@ class Tally {
     this.sizeBytes += sizeBytes;
   }
 
-  /** The number of commands, if a group of them is faster; otherwise 0. */
+  /** The number of commands, if a group of them is fast enough; otherwise 0. */
   get worthCount(): number {
-    return this.#cost + this.#turnCost > (this.#hasWrite ? COST.writeGroup : COST.readGroup)
-      ? this.#count
-      : 0;
+    const minGain = this.turnCount >= LARGE_TURNS ? 1 : this.minGain;
+    const groupCost = this.#hasWrite ? COST.writeGroup : COST.readGroup;
+    return this.#cost + this.#turnCost > minGain * groupCost ? this.#count : 0;
   }
 }
