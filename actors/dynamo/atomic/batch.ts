@@ -251,13 +251,15 @@ export class ChangeBatch {
     { current, writes }: BatchState,
     created: CreatedChange | null,
   ): Uint8Array {
+    const exists = current !== null;
     if (writes > 0) {
-      const state = writes < this.#state.writes ? "" : nameState(created!.dot, current !== null);
-      return encodeReport({ ...findings, state, isPlain: false });
+      const state = writes < this.#state.writes ? "" : nameState(created!.dot, exists);
+      return encodeReport({ ...findings, state, exists, isPlain: false });
     }
     const winner = chooseWinner(this.#read.siblings);
-    const state = nameState(winner ? originOf(winner) : NO_VERSION, current !== null);
-    return encodeReport({ ...findings, state, isPlain: winner !== undefined && winner.ballot === undefined });
+    const state = nameState(winner ? originOf(winner) : NO_VERSION, exists);
+    const isPlain = winner !== undefined && winner.ballot === undefined;
+    return encodeReport({ ...findings, state, exists, isPlain });
   }
 
   /**

@@ -44,6 +44,8 @@ export interface PartReport extends PartFindings {
   readonly state: string;
   /** Whether that state comes from a plain write. */
   readonly isPlain: boolean;
+  /** Whether the key has a value in that state. */
+  readonly exists?: boolean | undefined;
   /** Whether the part has had to wait for another transaction. */
   readonly hasWaited?: boolean | undefined;
 }
@@ -55,6 +57,7 @@ const report: Layout<PartReport> = struct({
   isPlain: flag(2),
   expiresMs: optional(4, u64),
   hasWaited: option(8),
+  exists: option(16),
   state: text(u8),
   failedChecks: array(u16, u16),
   answers: array<Uint8Array | null>(u16, {

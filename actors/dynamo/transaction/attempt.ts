@@ -202,10 +202,15 @@ export class Attempt {
   }
 
   *#reread(at: number, onChanged: () => void): Procedure<AttemptEnd | null> {
-    const { key, showsValues } = this.parts[at]!;
+    const { key, showsValues = false, showsExistence = false } = this.parts[at]!;
     // Plain writes ignore holds. So that they cannot starve a pure read, it takes their newer value.
-    const takesPlainValue = this.holdMs > 0 && showsValues === true && this.#isPureRead();
-    const part = { kind: "part", checks: [], changes: [], showsValues: takesPlainValue } as const;
+    const takesPlainValue = this.holdMs > 0 && (showsValues || showsExistence) && this.#isPureRead();
+    const part = {
+      kind: "part",
+      checks: [],
+      changes: [],
+      showsValues: takesPlainValue && showsValues,
+    } as const;
     const outcome = yield* this.host.read(key, { ...part, ...this.#asReader(0) });
     if (!outcome.ok) return this.#failAt(key, outcome);
     const report = decodeReport(outcome.answer);

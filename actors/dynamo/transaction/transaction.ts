@@ -58,12 +58,18 @@ export interface TransactionPart {
   readonly changes: readonly PartChange[];
   /** Whether the result includes the key's values. Only for a part without changes. */
   readonly showsValues?: boolean | undefined;
+  /**
+   * Whether the result says if the key exists, which needs no memory for its values. Only for a part without changes.
+   */
+  readonly showsExistence?: boolean | undefined;
 }
 
 /** The result of one part. `values` is empty unless the part has asked for them. */
 export interface PartResult extends Shown {
   /** The context of the key after a commit, or of the values that were read. Otherwise empty. */
   readonly context: Uint8Array;
+  /** Set if the part has asked for it. Not sent to clients. */
+  readonly exists?: boolean;
   /** The positions of the part's checks that have failed. */
   readonly failedChecks: readonly number[];
   /** After a commit, the answer of each change: the sum of an increment, the replies of commands, or null. */
@@ -217,8 +223,8 @@ function summarize(
   const reports = outcomes.map(({ answer }) => decodeReport(answer));
   const isCommitted = reports.every(({ failedChecks }) => failedChecks.length === 0);
   const results = outcomes.map(({ values, winner, isDeleted, context, writtenMs, nowMs }, at): PartResult => {
-    const { failedChecks, answers } = reports[at]!;
-    const { changes, showsValues } = parts[at]!;
+    const { failedChecks, answers, exists } = reports[at]!;
+    const { changes, showsValues, showsExistence } = parts[at]!;
     // The context of an aborted intent would cover a version that the caller has not seen.
     const hasContext = changes.length > 0 ? isCommitted : showsValues;
     return {
@@ -226,6 +232,7 @@ function summarize(
       ...(winner !== undefined && { winner }),
       ...(isDeleted && { isDeleted }),
       context: hasContext ? context : NO_CONTEXT,
+      ...(showsExistence && { exists: exists === true }),
       failedChecks,
       answers: isCommitted ? answers : [],
       ...(isCommitted && writtenMs !== undefined && { times: { writtenMs, nowMs } }),

@@ -25,7 +25,7 @@ import type { CommandClient } from "../client/command_client.ts";
 import { clientNumberOf, forEachInSlices } from "../client/scheduling.ts";
 import { type Arguments, word } from "../datatypes/arguments.ts";
 import { idOf, TOO_MANY_KEYS } from "../datatypes/key_space.ts";
-import type { EncodedReply, RedisReply } from "../datatypes/reply.ts";
+import { bulk, EncodedReply, type RedisReply } from "../datatypes/reply.ts";
 import { findDataCommand } from "../datatypes/step.ts";
 import { type OnMessages, runComputed } from "./computed_run.ts";
 import { runHere } from "./local_step.ts";
@@ -59,12 +59,13 @@ export async function runAtomically(
   const keys = await collectKeys(client, commands, watched);
   const hold = client.reservationOf(keys[0]?.key);
   const areDivisible = commands.every(isDivisible);
+  const onlyCounts = commands.length > 0 && commands.every(countsKeys);
   try {
     if (keys.length === 1 && areDivisible) {
       const [{ key, database, watched }] = keys as [NamedKey];
       return await runOnKey(client, key, commands.map(({ words }) => words), { database, watched });
     }
-    if (commands.every(({ command }) => !command.isWrite && !command.isScript)) {
+    if (commands.every(({ command }) => !command.isWrite && !command.isScript) && !onlyCounts) {
       return await readTogether(client, commands, keys, hold);
     }
     // The script of a key that is only read would run after the commit, which is too late to ask for other keys.
@@ -149,6 +150,7 @@ export async function runSteps(
 ): Promise<readonly RedisReply[] | null> {
   const { steps, fragments } = await planSteps(client, commands, watched);
   const parts = steps.map((step) => {
+    if (isCounted(step)) return { ...partOf(step, [], false), showsExistence: true };
     if (!step.fragments.some(({ of }) => of.command.isWrite)) {
       return partOf(step, [], step.fragments.length > 0);
     }
@@ -170,11 +172,28 @@ export async function runSteps(
       const result = outcome.parts[at]!;
       const [answer] = result.answers;
       if (answer) decodeReplies(answer).forEach((reply, index) => step.fragments[index]!.reply = reply);
+      else if (result.exists !== undefined) answerCounts(client, step, result.exists);
       else if (isLoneGet(step)) step.fragments[0]!.reply = replyToGet(countRead(client, result));
       else await answerReads(client, step, result, hold);
     }
   }
   return commands.map((command) => joinReplies(fragments.get(command)!));
+}
+
+/** Whether a command only counts the keys that exist, so that it needs none of their values. */
+function countsKeys({ words }: { readonly words: Arguments }): boolean {
+  return ["exists", "touch"].includes(word(words[0]));
+}
+
+function isCounted({ fragments }: KeyStep): boolean {
+  return fragments.length > 0 && fragments.every(countsKeys);
+}
+
+function answerCounts({ server }: CommandClient, { fragments }: KeyStep, exists: boolean): void {
+  for (const fragment of fragments) {
+    server[exists ? "hits" : "misses"]++;
+    fragment.reply = new EncodedReply(bulk(`:${exists ? fragment.words.length - 1 : 0}\r\n`));
+  }
 }
 
 function isLoneGet({ fragments }: KeyStep): boolean {

@@ -116,7 +116,7 @@ Deno.test("clients that read no large replies stay within the budget, and others
     const other = await connect();
     await other.pipeline([["SADD", "set", text(10_000)]]);
     const amplified = [
-      "SRANDMEMBER set -120",
+      "SRANDMEMBER set -25", // these share a step, whose replies together must fit into one request
       "EVAL return(('x'):rep(7e5)) 0",
       "EVAL return(('x'):rep(7e5)) 1 k",
     ].map((line) => KEYS.map(() => line));
