@@ -54,7 +54,7 @@ export class ObjectStore extends Records {
     );
   }
 
-  protected override isDiskSlow(): boolean {
+  override isDiskSlow(): boolean {
     return this.engine.prefetching !== undefined && this.context.environment.disk.isSlow();
   }
 

@@ -139,7 +139,7 @@ export class Partitions implements CopyStates {
     return !this.ownership.isMisplaced(place) && this.may("send", place.partition);
   }
 
-  /** Whether a listing of this node's copy of a partition counts towards a quorum. */
+  /** Whether a listing or a comparison of this node's copy of a partition counts towards a quorum. */
   mayList(place: Placement): boolean {
     return this.mayCompare(place) && this.may("read", place.partition);
   }

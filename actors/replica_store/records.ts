@@ -180,7 +180,7 @@ export class Records {
   }
 
   /** Whether a synchronous disk read could block the node for a long time. */
-  protected isDiskSlow(): boolean {
+  isDiskSlow(): boolean {
     return true;
   }
 

@@ -13,6 +13,7 @@ import { TREE_MESSAGES } from "../../actors/messages/tree_protocol.ts";
 import { RING_MANAGER_MESSAGES } from "../../actors/messages/ring_protocol.ts";
 import { REDIS_PORT_MESSAGES } from "../../actors/messages/redis_port_protocol.ts";
 import { NOTICE_MESSAGES, WATCH_MESSAGES } from "../../actors/messages/watch_protocol.ts";
+import { WITNESS_MESSAGES } from "../../actors/messages/witness_protocol.ts";
 import type { ActorName } from "../../actors/messages/directory.ts";
 
 export const CONTROL = {
@@ -26,6 +27,7 @@ export const CONTROL = {
     ...COUNT_MESSAGES,
     ...REMOVAL_MESSAGES,
     ...WATCH_MESSAGES,
+    ...WITNESS_MESSAGES,
   },
   collector: COLLECTOR_MESSAGES,
   operator: OPERATOR_MESSAGES,

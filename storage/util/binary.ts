@@ -43,8 +43,11 @@ export interface Layout<T> {
 export type LaidOut<L> = L extends Layout<infer T> ? T : never;
 
 /** Encodes one value. `readWhole` decodes it. */
-export function encodeWhole<T>(layout: Layout<T>, value: T): Uint8Array {
-  const writer = new ByteWriter();
+export function encodeWhole<T>(
+  layout: Layout<T>,
+  value: T,
+  writer: ByteWriter = new ByteWriter(),
+): Uint8Array {
   layout.write(writer, value);
   return writer.result;
 }

@@ -13,9 +13,9 @@ export class ByteWriter {
   protected target: Uint8Array<ArrayBuffer>;
   protected next = 0;
 
-  /** @param sizeBytes the initial size of the buffer; the buffer grows when needed */
-  constructor(sizeBytes = 256) {
-    this.target = new Uint8Array(sizeBytes);
+  /** @param initial the first buffer, or its size; it is replaced by a larger one when needed */
+  constructor(initial: number | Uint8Array<ArrayBuffer> = 256) {
+    this.target = typeof initial === "number" ? new Uint8Array(initial) : initial;
   }
 
   /** All bytes written so far. The array is valid only until more bytes are written. */

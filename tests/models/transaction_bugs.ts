@@ -109,11 +109,13 @@ export const TRANSACTION_BUGS: readonly TransactionBug[] = [
       this.onFinished(attempt);
     })),
   bug("validation starts before all prepares have ended", "skew", 4, validateEarly),
-  bug("validation ignores intents", "skew", 206, () =>
+  bug("validation ignores intents", "skew", 89, () =>
     ignoreIntents((change) => change.kind === "part" && change.checks.length === 0 && !change.showsValues)),
-  bug("a refusal trusts the intents of an attempt that may have been aborted", "calm", 136, () =>
+  bug("a refusal trusts the intents of an attempt that may have been aborted", "calm", 352, () =>
     substitute(attemptModule, () => ({ needsValidation: ({ changes }) => changes.length === 0 }))),
   bug("a snapshot is not validated", "calm", 4, () => substitute(attemptModule, () => ({ isUnchanged: () => true }))),
+  bug("one witness confirms a read", "staleOwners", 25, () =>
+    substituteMethod(TransactionStore.prototype, "witnessesOf", () => ({ witnesses }) => witnesses.slice(-1))),
   bug("an abort is not recorded", "crashes", 1, () =>
     substitute(ledgerModule, ({ changeLedger }) => ({
       changeLedger(value, change) {

@@ -105,6 +105,7 @@ export const TRANSACTION_MIXES = {
     ...CALM, kinds: ["swap", "set", "set", "set", "get"], partitions: 2, keys: 2, faults: ["cut"], calm: 10,
     atCreate: 0, atAnswer: 0, slow: 0, syncs: 1, repairs: 600, timeout: 8, think: 5, lateSteps: 0.5, lostWrites: 0.3,
   },
+  staleOwners: { ...CALM, kinds: ["snapshot", "set", "set"], partitions: 2, slow: 0.2, lostWrites: 0.5, think: 3 },
   expiry: { ...CALM, kinds: ATOMIC, ttls: 0.5, repairs: 20, coordinatorCalm: 400 },
   collection: { ...CALM, kinds: ATOMIC, deletes: 0.6, idles: true, coordinatorCalm: 200, repairs: 20 },
   sets: { ...CALM, ...QUICK, kinds: ["overwrite", "guarded", "guarded", "replace", "get", "get"], lostWrites: 0.1 },

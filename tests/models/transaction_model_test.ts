@@ -25,6 +25,7 @@ const EVENTS = [
   "computed: ok",
   "computed: unknown",
   "keys that a computation adds",
+  "reads that their witnesses confirm",
   "coordinators that crash",
   "intents that a waiter applies",
   "intents that a waiter drops",

@@ -3,26 +3,56 @@
  * faults. One of them holds the ledger. Also the coordinators, which drive the product's rules for transactions.
  */
 
-import { ChangeBatch, type ChangeSuccess } from "../../actors/dynamo/atomic/batch.ts";
+import { ChangeBatch } from "../../actors/dynamo/atomic/batch.ts";
 import type { AtomicChange } from "../../actors/dynamo/atomic/change.ts";
 import type { AtomicOutcome, PhaseResult, Procedure } from "../../actors/dynamo/atomic/leader.ts";
 import type { Part } from "../../actors/dynamo/atomic/part.ts";
-import { isFinal, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
+import { isFinal, majorityOf, needsTombstone } from "../../actors/dynamo/atomic/reading.ts";
 import { redisTypes } from "../../actors/dynamo/atomic/testing/commands.ts";
+import { encodeObject } from "../../actors/dynamo/object/codec.ts";
 import { findIntent } from "../../actors/dynamo/object/intent.ts";
 import type { StoredObject } from "../../actors/dynamo/object/object.ts";
 import { isLedgerKey, ledgerKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import { CoordinatorRun } from "../../actors/dynamo/transaction/coordinator_run.ts";
-import type { TransactionHost } from "../../actors/dynamo/transaction/transaction.ts";
+import {
+  findFirstExpiry,
+  hashOfRecord,
+  isUsable,
+  matches,
+  type ReadReceipt,
+} from "../../actors/dynamo/transaction/receipt.ts";
+import type {
+  ReadOutcome,
+  ReadSuccess,
+  TransactionHost,
+} from "../../actors/dynamo/transaction/transaction.ts";
 import { AtomicCluster } from "./atomic_cluster.ts";
-import { CLUSTER_ID, KEYS } from "./atomic_node.ts";
+import { CLUSTER_ID, KEYS, type ModelReading } from "./atomic_node.ts";
 import { DECLINED } from "./atomic_store.ts";
 import { FOREVER, type ModelStart, TICKS, type TimedWorld, waitFor } from "./atomic_world.ts";
 
 const IN_DOUBT = { ...DECLINED, code: "timeout", definite: false } as const;
+/** The longest wait for the witnesses of a read. */
+const CONFIRM_TICKS = 12;
 
 /** Returns the name of a key for the product's rules. The keys are numbered through all partitions. */
 export const nameOf = (key: number) => Uint8Array.of(key);
+
+function recordOf(object: StoredObject | null): Uint8Array | null {
+  return object && encodeObject(object);
+}
+
+function issueReceipt(key: Uint8Array, { object, ring, answered }: ModelReading): ReadReceipt | undefined {
+  if (ring.others.length > 0) return undefined;
+  const witnesses = answered.slice(0, majorityOf(ring.owners.length)).map(String);
+  return {
+    key,
+    hash: hashOfRecord(key, recordOf(object)),
+    witnesses,
+    epoch: ring.epoch,
+    expiresMs: findFirstExpiry(object),
+  };
+}
 
 export class TransactionStore {
   readonly partitions: readonly AtomicCluster[];
@@ -83,9 +113,9 @@ export class TransactionStore {
   }
 
   /** Runs a change that only reads. As in the product, only a read that the owners cannot answer asks the leader. */
-  *read(name: Uint8Array, change: AtomicChange): Procedure<AtomicOutcome> {
+  *read(name: Uint8Array, change: AtomicChange): Procedure<ReadOutcome> {
     const isHeld = (object: StoredObject | null) => this.isHeld(object);
-    const found = yield* this.atOwner<ChangeSuccess>(
+    const found = yield* this.atOwner<ReadSuccess>(
       name,
       this.world.now + TICKS.deadline / 2,
       function* (node, index) {
@@ -94,10 +124,42 @@ export class TransactionStore {
         if (!reading.ok || isHeld(reading.object)) return DECLINED;
         if (!isFinal(reading) || needsTombstone(reading.object, nowMs)) return DECLINED;
         const of = { key: KEYS[index]!, clusterId: CLUSTER_ID, types: redisTypes() };
-        return new ChangeBatch(of, reading.object, nowMs, [change]).outcome(0, null);
+        const outcome = new ChangeBatch(of, reading.object, nowMs, [change]).outcome(0, null);
+        return outcome.ok ? { ...outcome, receipt: issueReceipt(name, reading) } : outcome;
       },
     );
     return found.ok ? found : yield* this.change(name, change);
+  }
+
+  /** Asks the witnesses of all receipts at once. A request or its answer may be late or lost. */
+  *confirm(receipts: readonly ReadReceipt[]): Procedure<ReadonlySet<ReadReceipt>> {
+    const { world } = this;
+    const missing = new Map<ReadReceipt, Set<string>>();
+    for (const receipt of receipts) {
+      const [partition, index] = this.locate(receipt.key);
+      const asker = partition.anyOwner();
+      if (!isUsable(receipt, receipt.epoch, asker.wallMs())) continue;
+      const silent = new Set(this.witnessesOf(receipt));
+      missing.set(receipt, silent);
+      for (const id of silent) {
+        const witness = partition.nodes[Number(id)]!;
+        asker.send(witness, witness.store.start, () => {
+          const { store, ring } = witness;
+          if (store.isIncomplete || ring.epoch !== receipt.epoch) return;
+          if (matches(receipt, recordOf(store.memory[index]!))) {
+            witness.send(asker, FOREVER, () => silent.delete(id));
+          }
+        });
+      }
+    }
+    if (missing.size > 0) yield* world.sleep(CONFIRM_TICKS);
+    const confirmed = new Set(missing.keys().filter((receipt) => missing.get(receipt)!.size === 0));
+    if (confirmed.size > 0) world.count("reads that their witnesses confirm");
+    return confirmed;
+  }
+
+  witnessesOf({ witnesses }: ReadReceipt): readonly string[] {
+    return witnesses;
   }
 
   isHeld(object: StoredObject | null): boolean {
@@ -144,6 +206,7 @@ export class ModelCoordinator {
       reachesMajority: () => true,
       logMark: () => 0,
       read: (key, part: Part) => store.read(key, part),
+      confirm: (receipts) => store.confirm(receipts),
       change: (key, part) => send(key, part, deadline),
       send: (key, step) => send(key, step),
       spawn: (procedure) => world.spawn(start, procedure),

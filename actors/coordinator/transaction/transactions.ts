@@ -16,7 +16,9 @@ import type { StoredObject } from "../../dynamo/object/object.ts";
 import type { Failure } from "../../dynamo/quorum/failure.ts";
 import type { Computation } from "../../dynamo/transaction/computation.ts";
 import type { CoordinatorRun } from "../../dynamo/transaction/coordinator_run.ts";
+import type { ReadReceipt } from "../../dynamo/transaction/receipt.ts";
 import {
+  type ReadOutcome,
   runTransaction,
   type TransactionHost,
   type TransactionOutcome,
@@ -27,6 +29,7 @@ import type { LeaderRouter } from "../atomic/leader_router.ts";
 import type { Messenger } from "../common/messenger.ts";
 import { type Operations, pauseUntil, perform, type Procedure, until } from "../common/operation.ts";
 import { ReadOperation } from "../plain/get_operation.ts";
+import { confirmReceipts, issueReceipt } from "./confirmation.ts";
 import { LedgerChoice } from "./ledger_choice.ts";
 
 /**
@@ -81,6 +84,8 @@ class CallHost implements TransactionHost {
   readonly #router: LeaderRouter;
   readonly #messenger: Messenger;
   readonly #operations: Operations;
+  /** False if nothing is validated, or if a witness may be too old to know the message for it. */
+  readonly #wantsReceipts: boolean;
 
   /** @param refusal if set, the failure of every read that would need the key's leader */
   constructor(
@@ -96,6 +101,7 @@ class CallHost implements TransactionHost {
     this.#router = transactions.router;
     this.#messenger = this.#router.messenger;
     this.#operations = this.#router.local.operations;
+    this.#wantsReceipts = refusal === null && (parts.length > 1 || compute !== undefined);
     const leaseMs = shortcut ? SHORTCUT_MS * (1 + parts.length / SHORTCUT_KEYS) : Infinity;
     this.createBy = Math.min(createBy, this.now() + leaseMs);
   }
@@ -139,7 +145,7 @@ class CallHost implements TransactionHost {
   }
 
   /** A read asks the leader only if it needs a hold, if the owners disagree, or if the key has an intent. */
-  *read(key: Uint8Array, part: Part): Procedure<AtomicOutcome> {
+  *read(key: Uint8Array, part: Part): Procedure<ReadOutcome> {
     const { deadline, waitForReady, trace, parts } = this.call;
     const { lanes } = this.#router.local;
     let maxBytes = firstReadBytes(parts.length);
@@ -148,12 +154,17 @@ class CallHost implements TransactionHost {
       const outcome = yield* lanes.reading.withPermit(maxBytes, deadline, perform(read));
       read.repairReplicas(this.#operations);
       if (outcome === "not-final") break;
+      if (outcome.ok && this.#wantsReceipts) return { ...outcome, receipt: read.issueReceipt() };
       if (!needsBytes(outcome)) return outcome;
       maxBytes = withHeadroom(outcome.neededBytes);
     }
     if (this.refusal !== null) return this.refusal;
     const call = { key, change: part, deadline, createBy: deadline, waitForReady, trace };
     return yield* this.#router.route(call, this.#messenger.stalls.tick());
+  }
+
+  confirm(receipts: readonly ReadReceipt[]): Procedure<ReadonlySet<ReadReceipt>> {
+    return confirmReceipts(this.#messenger, receipts, this.#router.local.options.wallMs());
   }
 
   /** If the replies of Redis commands exceed their size limit, the change runs again like a large read. */
@@ -221,6 +232,10 @@ class CallHost implements TransactionHost {
 class PartRead extends ReadOperation<AtomicOutcome> {
   constructor(readonly router: LeaderRouter, call: ReadCall, readonly part: Part) {
     super(router.messenger, call, { kind: "majority" }, router.local.options);
+  }
+
+  issueReceipt(): ReadReceipt | undefined {
+    return issueReceipt(this.read);
   }
 
   protected override present(object: StoredObject | null): AtomicOutcome {

@@ -21,6 +21,8 @@ import {
 } from "../../../storage/util/binary.ts";
 import { assert } from "../../../storage/util/assert.ts";
 import { readWhole } from "../../../storage/util/byte_reader.ts";
+import { ByteWriter } from "../../../storage/util/byte_writer.ts";
+import { Slab } from "../../../storage/util/slab.ts";
 import type { TransactionAttempt } from "../object/intent.ts";
 import type { Dot } from "../object/version_vector.ts";
 import type { AtomicChange } from "./change_layout.ts";
@@ -66,8 +68,12 @@ const report: Layout<PartReport> = struct({
   }),
 });
 
+/** The size of a report whose answers are short. */
+const USUAL_BYTES = 96;
+const slab = new Slab(8 * 1024, USUAL_BYTES);
+
 export function encodeReport(found: PartReport): Uint8Array {
-  return encodeWhole(report, found);
+  return encodeWhole(report, found, new ByteWriter(slab.take(USUAL_BYTES)));
 }
 
 export function decodeReport(bytes: Uint8Array | null): PartReport {

@@ -9,11 +9,11 @@ import type { Failure } from "../quorum/failure.ts";
 import { commitAttempt, dropIntent, finishAttempt } from "./ending.ts";
 import { forEachKey } from "./fan_out.ts";
 import { aboutKey } from "./key_failure.ts";
-import type { TransactionHost, TransactionPart } from "./transaction.ts";
+import type { ReadSuccess, TransactionHost, TransactionPart } from "./transaction.ts";
 
 export type AttemptEnd =
-  /** The attempt has committed, or has found that a check fails. There is one outcome for each part. */
-  | { readonly kind: "answered"; readonly outcomes: readonly ChangeSuccess[] }
+  /** The attempt has committed, or has found that a check fails. There is one finding for each part. */
+  | { readonly kind: "answered"; readonly findings: readonly KeyFinding[] }
   /** A watched key has changed. That can never be undone, so it needs no validation. */
   | { readonly kind: "watch-broken" }
   /** A key has changed between its read and its validation, or between its read and its prepare. */
@@ -27,7 +27,7 @@ export type AttemptEnd =
 
 /** What the first round has found out about one key. */
 export interface KeyFinding {
-  readonly outcome: ChangeSuccess;
+  readonly outcome: ReadSuccess;
   readonly report: PartReport;
 }
 
@@ -140,9 +140,14 @@ export class Attempt {
     const unheld = [...this.parts.keys()].filter((at) =>
       needsValidation(this.parts[at]!, this.#findings[at]!, this.#isAbandoned)
     );
+    const receiptAt = (at: number) => this.#findings[at]!.outcome.receipt;
+    const confirmed = yield* this.host.confirm(
+      unheld.map(receiptAt).filter((receipt) => receipt !== undefined),
+    );
+    const doubtful = unheld.filter((at) => !confirmed.has(receiptAt(at)!));
     let hasChanged = false;
     // A changed key does not end the round, because the other keys' holds must be released.
-    const obstacle = yield* this.#forEach(unheld, (at) => this.#reread(at, () => hasChanged = true));
+    const obstacle = yield* this.#forEach(doubtful, (at) => this.#reread(at, () => hasChanged = true));
     return obstacle ?? (hasChanged ? READ_CHANGED : null);
   }
 
@@ -261,7 +266,7 @@ export class Attempt {
   }
 
   #answer(): AttemptEnd {
-    return { kind: "answered", outcomes: this.#findings.map(({ outcome }) => outcome) };
+    return { kind: "answered", findings: this.#findings };
   }
 }
 

@@ -13,7 +13,7 @@
  *
  *  1. Prepare. The leader of each written key runs the key's part (`../atomic/part.ts`), and stores the effect beside
  *     the value, as an intent (`../object/intent.ts`). The other keys are read at the same time.
- *  2. Validate. Once all intents are stored, the keys without one are read again, and must be unchanged. So there is an
+ *  2. Validate. Once all intents are stored, the keys without one must be unchanged (`receipt.ts`). So there is an
  *     instant, between the two rounds, at which every key was as the transaction has found it.
  *  3. Commit, by one atomic change of a ledger (`../atomic/ledger.ts`). The caller then gets its answer.
  *  4. Finish. Each leader turns its intent into a value (`../atomic/finish.ts`).
@@ -41,9 +41,10 @@ import type { Finish } from "../atomic/finish.ts";
 import { decodeReport, type Part } from "../atomic/part.ts";
 import type { Shown } from "../object/conflicts.ts";
 import type { Failure } from "../quorum/failure.ts";
-import { Attempt, toChange } from "./attempt.ts";
+import { Attempt, type KeyFinding, toChange } from "./attempt.ts";
 import type { Computation } from "./computation.ts";
 import type { CoordinatorRun } from "./coordinator_run.ts";
+import type { ReadReceipt } from "./receipt.ts";
 import { lastWaitAt } from "./waiting.ts";
 
 /** What a transaction does to one key. A key has at most one part. */
@@ -87,6 +88,10 @@ export interface TransactionSuccess {
   readonly parts: readonly PartResult[];
 }
 
+/** The outcome of a part. It has a receipt if the key's owners have answered it without their leader. */
+export type ReadSuccess = ChangeSuccess & { readonly receipt?: ReadReceipt | undefined };
+export type ReadOutcome = ReadSuccess | Failure;
+
 /** A failure that is not `definite` means that all changes may have taken effect, or none. */
 export type TransactionOutcome = TransactionSuccess | Failure;
 
@@ -123,7 +128,9 @@ export interface TransactionHost {
   /** Whether a majority of the partition's owners seems to be reachable. */
   reachesMajority(partition: number): boolean;
   /** Runs a part without changes, as a linearizable read. */
-  read(key: Uint8Array, part: Part): Procedure<AtomicOutcome>;
+  read(key: Uint8Array, part: Part): Procedure<ReadOutcome>;
+  /** Returns the receipts whose keys have certainly not changed between their reads and this call. */
+  confirm(receipts: readonly ReadReceipt[]): Procedure<ReadonlySet<ReadReceipt>>;
   /**
    * Has the key's leader run a part, within the call's lease. In a cluster of one node, `onLogged` is called as soon as
    * the effect is in the node's log, before that is synced.
@@ -180,7 +187,7 @@ export function* runTransaction(
     const end = yield* new Attempt(host, parts, host.run.begin(ledger, beganUs), holdMs).run();
     switch (end.kind) {
       case "answered":
-        return isComputed ? { ok: true, isCommitted: true, parts: [] } : summarize(parts, end.outcomes);
+        return isComputed ? { ok: true, isCommitted: true, parts: [] } : summarize(parts, end.findings);
       case "watch-broken":
         return { ok: true, isCommitted: false, parts: [] };
       case "read-changed":
@@ -205,7 +212,7 @@ function* runOnOneKey(host: TransactionHost, whole: TransactionPart): Procedure<
   const part = toChange(whole);
   const outcome = yield* changes.length === 0 ? host.read(key, part) : host.change(key, part);
   if (!outcome.ok) return outcome;
-  const result = summarize([whole], [outcome]);
+  const result = summarize([whole], [{ outcome, report: decodeReport(outcome.answer) }]);
   if (changes.length > 0) host.run.counts[result.isCommitted ? "committed" : "aborted"]++;
   return result;
 }
@@ -218,12 +225,11 @@ function isTransient({ code, neededBytes }: Failure): boolean {
 
 function summarize(
   parts: readonly TransactionPart[],
-  outcomes: readonly ChangeSuccess[],
+  findings: readonly KeyFinding[],
 ): TransactionSuccess {
-  const reports = outcomes.map(({ answer }) => decodeReport(answer));
-  const isCommitted = reports.every(({ failedChecks }) => failedChecks.length === 0);
-  const results = outcomes.map(({ values, winner, isDeleted, context, writtenMs, nowMs }, at): PartResult => {
-    const { failedChecks, answers, exists } = reports[at]!;
+  const isCommitted = findings.every(({ report }) => report.failedChecks.length === 0);
+  const results = findings.map(({ outcome, report: { failedChecks, answers, exists } }, at): PartResult => {
+    const { values, winner, isDeleted, context, writtenMs, nowMs } = outcome;
     const { changes, showsValues, showsExistence } = parts[at]!;
     // The context of an aborted intent would cover a version that the caller has not seen.
     const hasContext = changes.length > 0 ? isCommitted : showsValues;

@@ -45,6 +45,10 @@ function play(
     ...{ run: new CoordinatorRun("node", "run"), createBy: 1_000, deadline: 1_000, mayHold: () => true },
     ...{ now: () => steps.length, wallMs: () => 0, chooseLedger: () => 0, reachesMajority: () => true },
     ...{ logMark: () => 0, read: answer, send: answer, spawn: exhaust, *pause() {} },
+    // deno-lint-ignore require-yield
+    *confirm() {
+      return new Set();
+    },
     wait: () => {
       throw new Error("no step takes time");
     },

@@ -44,6 +44,10 @@ function onCollection(
 
 const field = (index: number): string => `f${index} ${VALUE}`;
 const member = (index: number): string => `member:${index}`;
+const batchKey = (index: number): string => `batch:${index}`;
+const setAll = command(({ members }) =>
+  `MSET ${times(members, (at) => `${batchKey(at)} ${VALUE}`).join(" ")}`
+);
 const scored = (index: number): string => `${index} ${member(index)}`;
 const place = (index: number): string => `${index / 100} 50 ${member(index)}`;
 
@@ -53,6 +57,11 @@ export const SHARED_REDIS_ROWS: Rows<Redis> = {
   "INFO": command(() => "INFO"),
   "GET": command((scene) => `GET ${someKey(scene)}`),
   "MGET": command(({ members }) => `MGET ${times(members, userKey).join(" ")}`),
+  "MGET, 3 keys": command(({ n, keys }) =>
+    `MGET ${times(3, (at) => userKey((3 * n + at) % keys)).join(" ")}`
+  ),
+  "EXISTS": command(({ members }) => `EXISTS ${times(members, userKey).join(" ")}`),
+  "INFO keyspace": command(() => "INFO keyspace"),
   "DBSIZE": command(() => "DBSIZE"),
   "KEYS, 10 without a tag": async (redis, scene) =>
     expectCount(10, await redis.keys(`${somePrefix(scene)}*`)),
@@ -61,6 +70,12 @@ export const SHARED_REDIS_ROWS: Rows<Redis> = {
     expectCount(10, pages.flat());
   },
   "SET": command(({ n }) => `SET string:${n % 100} ${VALUE}`),
+  "MSET": setAll,
+  "DEL": { reset: setAll, measure: command(({ members }) => `DEL ${times(members, batchKey).join(" ")}`) },
+  "RENAME": {
+    begin: async (redis) => await redis.set("name:0", VALUE),
+    measure: command(({ n }) => `RENAME name:${n % 2} name:${(n + 1) % 2}`),
+  },
   "SET and DBSIZE": async (redis, { n }) => {
     await redis.set(`string:${n % 100}`, VALUE);
     await redis.dbsize();
@@ -78,6 +93,7 @@ export const SHARED_REDIS_ROWS: Rows<Redis> = {
   "HSET": onCollection("HSET", field, (index) => `HSET c ${field(index)}`),
   "SISMEMBER": onCollection("SADD", member, (index) => `SISMEMBER c ${member(index)}`),
   "SINTER": onCollection("SADD", member, () => "SINTER c c"),
+  "SINTERSTORE": onCollection("SADD", member, (index) => `SINTERSTORE copy:${index} c c`),
   "ZRANGE": onCollection("ZADD", scored, () => "ZRANGE c 0 9 REV"),
   "ZINCRBY": onCollection("ZADD", scored, (index) => `ZINCRBY c 1 ${member(index)}`),
   "LRANGE": onCollection("RPUSH", member, () => "LRANGE c 0 9"),
@@ -87,6 +103,14 @@ export const SHARED_REDIS_ROWS: Rows<Redis> = {
   "MULTI": async (redis, { n }) => {
     const key = `rate:${n % 100}`;
     for (const [error] of (await redis.multi().incr(key).expire(key, 3_600).exec())!) if (error) throw error;
+  },
+  "EVAL, two keys": command(({ n }) =>
+    `EVAL return(redis.call('INCRBY',KEYS[2],redis.call('INCR',KEYS[1]))) 2 number:${n % 100} sum:${n % 100}`
+  ),
+  "WATCH and MULTI, two keys": async (redis, { n }) => {
+    const [from, to] = [`from:${n % 100}`, `to:${n % 100}`];
+    await redis.watch(from, to);
+    for (const [error] of (await redis.multi().decr(from).incr(to).exec())!) if (error) throw error;
   },
   "PUBLISH": command(() => `PUBLISH news ${VALUE}`),
 };
