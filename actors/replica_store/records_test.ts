@@ -46,7 +46,7 @@ Deno.test("records: many keys are read ahead only while the disk is fast, and th
   const get = (_: number, key: Uint8Array) => lookedUp.push(key[0]!) === 1 ? null : key;
   const { clock, log } = fake().environment;
   const records = new (class extends Records {
-    protected override isDiskSlow = () => lookedUp.length >= 2;
+    override isDiskSlow = () => lookedUp.length >= 2;
     override require = (_: number, keys: Iterable<Uint8Array>) =>
       void required.push(...[...keys].map((key) => key[0]!));
   })({ get } as Engine, log, clock);

@@ -65,7 +65,7 @@ const answer: Layout<Uint8Array | null> = {
 };
 
 type Transacted = Omit<TransactionSuccess, "parts"> & {
-  readonly parts: readonly Omit<PartResult, "times">[];
+  readonly parts: readonly Omit<PartResult, "exists" | "times">[];
 };
 
 const { isDeleted, winner, context, values } = getSuccessFields;
