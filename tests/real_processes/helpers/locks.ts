@@ -8,7 +8,8 @@ export function lockDemoPorts(): Promise<Disposable> {
 }
 
 /**
- * Keeps the systemd machines apart from tests that saturate a cluster and still expect no error.
+ * Keeps the systemd machines and a large cluster under Wine apart from tests that saturate a cluster and still expect
+ * no error.
  *
  * Linux may divide the CPU among sessions instead of processes (sched(7), "The autogroup feature"). Each systemd
  * service has its own session, while all processes of the other tests share one. So the machines can starve those

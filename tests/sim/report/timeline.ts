@@ -88,6 +88,7 @@ export function timelineOf(
 const GROUPS: Readonly<Record<string, Group>> = {
   ...{ get: "request", put: "request", got: "answer", done: "answer", failed: "answer" },
   ...{ change: "request", apply: "request", changed: "answer", applied: "answer" },
+  ...{ transact: "request", transacted: "answer" },
   ...{ read: "replica", write: "replica" },
   ...{ "read-answer": "replica answer", "write-answer": "replica answer", stored: "replica answer" },
   ...{ control: "control", "control-reply": "control", admin: "control", "admin-reply": "control" },

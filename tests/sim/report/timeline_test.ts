@@ -44,6 +44,8 @@ const RARE = [
   "renew",
   "renewed",
   "listed",
+  "transact",
+  "transacted",
 ];
 
 /** Returns the parts of a history that are missing in its timeline. */

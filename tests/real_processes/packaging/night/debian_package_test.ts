@@ -216,14 +216,14 @@ async function bootReplacedMachine(operator: Operator): Promise<void> {
 }
 
 async function upgrade(operator: Operator): Promise<void> {
-  const [install, restart] = block("Upgrades and rolling restarts").split(/^(?=systemctl)/m);
+  const [install, restart] = block("With the Debian package").split(/^(?=await_health)/m);
   const failures = await operator.underLoad(async () => {
     for (const machine of operator.members) {
       const before = await operator.run(machine, PIDS);
       await operator.run(machine, `cd /shared/next\n${install}`);
       assertEquals(await operator.run(machine, "dpkg-query --show denamo"), `denamo\t${NEXT_VERSION}`);
       assertEquals(await operator.run(machine, PIDS), before);
-      const after = await operator.run(machine, restart + PIDS);
+      const after = await operator.run(machine, block("Upgrades and rolling restarts") + restart + PIDS);
       assertEquals(new Set(`${before} ${after}`.match(/\d+/g)).size, 4, "both nodes were restarted");
       await operator.untilHealthy([machine]);
     }

@@ -8,7 +8,7 @@ import { Client } from "../../../../mod.ts";
 import { type EngineName, ENGINES } from "../../../../storage/engine/engines.ts";
 import { assert, assertEquals, assertMatch } from "../../../../storage/util/testing/assert.ts";
 import { freePorts, type Running, until } from "../../helpers/harness.ts";
-import { lockDemoPorts } from "../../helpers/locks.ts";
+import { lockCpu, lockDemoPorts } from "../../helpers/locks.ts";
 import { HAS_WINE, windowsPath, Wine } from "../../helpers/wine.ts";
 
 /** The arguments of `deno` that run denamo without the task runner, so that signals reach denamo itself. */
@@ -40,6 +40,7 @@ Deno.test("denamo works on Windows, with spaces in its paths", { ignore: !HAS_WI
   await t.step(
     "five nodes start, and Ctrl-C stops them gracefully and removes the data",
     async () => {
+      using _lock = await lockCpu();
       await using cluster = wine.start(
         ...DENAMO,
         "cluster",

@@ -19,7 +19,10 @@ import { PYTHON_IMPORTS, PYTHON_TRIALS } from "../../helpers/redis_clients/pytho
 
 /** Each sentinel names itself as the master, so the clients of a program use all nodes. */
 const ZONE_PER_NODE: FleetOptions = { flags: (index) => ["--zone", `z${index}`] };
-/** All sentinels name the same master. Redisson needs that, because it keeps asking all of them. */
+/**
+ * All sentinels name the same master. Redisson needs that, because it keeps asking all of them. go-redis follows the
+ * one that answers first, and might otherwise never use the node that is killed.
+ */
 const ONE_ZONE: FleetOptions = {};
 
 /** Returns the number of the node that the first node reports as the master. */
@@ -107,7 +110,7 @@ Deno.test({
     const source = fileURLToPath(new URL("../../helpers/redis_clients/asynq", import.meta.url));
     const program = `${scratch.path}/asynq`;
     await outputOf(source, "go", "build", "-buildvcs=false", "-o", program, ".");
-    assertEquals(await runTrials(program, [], scratch.path), listedAsWorking("Go"));
+    assertEquals(await runTrials(program, [], scratch.path, ONE_ZONE), listedAsWorking("Go"));
   },
 });
 
