@@ -12,7 +12,7 @@ import { onStage, type Stage } from "../helpers/stage.ts";
 const LINEARIZABLE = { linearizable: true, timeoutMs: 30_000 };
 
 for (const [nodes, majority] of [[1, 1], [3, 2], [5, 2]] as const) {
-  Deno.test(`a snapshot reads unchanged small keys once, on ${nodes} nodes`, async () => {
+  Deno.test(`a snapshot reads a small unchanged key once, and a large one twice, on ${nodes} nodes`, async () => {
     using _scope = replacementScope();
     let reads = 0;
     replaceMethod(Messenger.prototype, "read", (original) =>
@@ -29,6 +29,16 @@ for (const [nodes, majority] of [[1, 1], [3, 2], [5, 2]] as const) {
       const found = await client.getMany(keys, LINEARIZABLE);
       assertEquals(found.slice(2).map((result) => result.text()), keys.slice(2));
       assertEquals(reads, majority * keys.length);
+
+      // The record is a little larger than its value.
+      const limit = receiptModule.MAX_CONFIRMED_BYTES;
+      for (const [sizeBytes, rounds] of [[limit - 512, 1], [limit, 2]] as const) {
+        await client.set("sized", "x".repeat(sizeBytes), LINEARIZABLE);
+        await sleep(1_000);
+        reads = 0;
+        await client.getMany(["sized", "absent"], LINEARIZABLE);
+        assertEquals(reads, majority * (rounds + 1), `a value of ${sizeBytes} bytes`);
+      }
     });
   });
 }
