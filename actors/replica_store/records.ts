@@ -105,6 +105,11 @@ export class Records {
     return record === undefined ? this.read(partition, key, isNeededAgain) : record;
   }
 
+  /** Whether {@link Records.recall} would return this very array from the cache. */
+  isCached(partition: number, key: Uint8Array, record: EncodedObject): boolean {
+    return this.#recent.find(partition, key) === record;
+  }
+
   /** Returns the term of a partition; undefined if it cannot be read. Calls `onDamaged` if its record is damaged. */
   recallTerm(partition: number, onDamaged: () => void): Term | undefined {
     const known = this.isClosed ? undefined : this.#terms.get(partition);

@@ -4,6 +4,9 @@
  * All calls join the queues of their keys at once. So they stay in order, relative to each other and to the client's
  * other calls. A call begins when no earlier call blocks its key and the batch is below its concurrency limits, and its
  * timeout counts only from then.
+ *
+ * Calls begin in waves. A member then gets its keys of a wave in one packet, and they share its packets to the replicas
+ * and its syncs. If each answer began the next call, the waves would soon break up into a few keys each.
  */
 
 import { validateTimeout } from "../../actors/kv/validate.ts";
@@ -20,8 +23,8 @@ import { abortedBy, type ClientFailure, type Outcome } from "./errors.ts";
 import { onAbort } from "./on_abort.ts";
 import { timeoutOf } from "./request_builder.ts";
 
-/** A batch has at most this many calls in flight. Further calls wait. */
-const MAX_CALLS = 128;
+/** A batch has at most this many calls in flight. Further calls wait until half of them have ended. */
+const MAX_CALLS = 256;
 /** A batch starts no further call while the values in flight total at least this many bytes. */
 const MAX_BYTES = 8 * 1024 * 1024;
 /**
@@ -64,7 +67,8 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
 
     const hasRoom = () => running < MAX_CALLS && runningBytes + running * readBytes < MAX_BYTES;
     const advance = () => {
-      while (ready.length > 0 && hasRoom()) {
+      const isWaveDue = running <= MAX_CALLS / 2;
+      while (isWaveDue && ready.length > 0 && hasRoom()) {
         const at = ready.take()!;
         if (unsent.delete(at)) send(at).catch(reject);
       }

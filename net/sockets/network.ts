@@ -51,21 +51,25 @@ class RealConnection implements Connection {
 
   #read(into: Uint8Array): Promise<number | null> {
     if (!this.#open) return Promise.resolve(null);
-    return this.#socket.read(into).catch((error) => {
-      if (!this.#open) return null;
-      throw asNetworkError("receive", error);
-    });
+    return this.#socket.read(into).catch(this.#onReadFailed);
   }
+
+  readonly #onReadFailed = (error: unknown): null => {
+    if (!this.#open) return null;
+    throw asNetworkError("receive", error);
+  };
 
   write(bytes: Uint8Array): Promise<number> {
     if (!this.#open) return Promise.reject(new NetworkError("closed", "the connection is closed"));
     const written = this.#socket.write(bytes);
     if (this.#readsFairly) rounds.onWrite(written);
-    return written.catch((error) => {
-      if (!this.#open) throw new NetworkError("closed", "the connection is closed");
-      throw asNetworkError("send", error);
-    });
+    return written.catch(this.#onWriteFailed);
   }
+
+  readonly #onWriteFailed = (error: unknown): never => {
+    if (!this.#open) throw new NetworkError("closed", "the connection is closed");
+    throw asNetworkError("send", error);
+  };
 
   closeWrite(): void {
     if (this.#open) this.#socket.closeWrite().catch(() => {}); // the next read reports a broken connection

@@ -19,6 +19,7 @@
 import { type ByteReader, readWhole } from "./byte_reader.ts";
 import { ByteWriter } from "./byte_writer.ts";
 import { encodeUtf8 } from "./bytes.ts";
+import type { HexCache } from "./hex_cache.ts";
 import type { Flat, Same } from "./schema.ts";
 
 /**
@@ -83,6 +84,11 @@ export const sentence: Layout<string> = {
 /** An id of `sizeBytes` bytes. In memory it is a text of hex digits. */
 export function hex(sizeBytes: number): Layout<string> {
   return { write: (to, value) => to.hex(value), read: (from) => from.hex(sizeBytes) };
+}
+
+/** Like {@link hex}, for an id that occurs again and again. */
+export function recurringHex(cache: HexCache): Layout<string> {
+  return { write: (to, value) => to.hex(value), read: (from) => from.recurringHex(cache) };
 }
 
 /** A byte array with a length prefix. */

@@ -4,6 +4,7 @@
  */
 
 import { decodeUtf8Strict, toHex, u16At, u32At, u64At } from "./bytes.ts";
+import type { HexCache } from "./hex_cache.ts";
 
 /** Converts bytes to floating-point numbers. One shared view is faster than a new view for each number. */
 const scratch = new DataView(new ArrayBuffer(8));
@@ -113,6 +114,11 @@ export class ByteReader {
     const at = this.advance(sizeBytes);
     for (let i = 0; i < sizeBytes; i++) id[i] = this.source[at + i]!;
     return toHex(id);
+  }
+
+  /** Like {@link ByteReader.hex}, for an id that occurs again and again. */
+  recurringHex(cache: HexCache): string {
+    return cache.read(this.source, this.advance(cache.sizeBytes));
   }
 
   /** Read `sizeBytes` bytes as UTF-8. */

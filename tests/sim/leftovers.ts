@@ -55,7 +55,8 @@ function inspect(stores: readonly Engine[]): Leftovers & { readonly sinceMs: rea
     .filter(({ tombstone }) => !tombstone).flatMap(({ value }) => decodeLedger(value));
   return {
     heldKeys: [...new Set(held.map(({ key }) => decodeUtf8(key)))],
-    sinceMs: held.map(({ siblings }) => heldSinceMs(findIntent(siblings)!)),
+    sinceMs: held.map(({ siblings }) => findIntent(siblings)!)
+      .map(({ wallMs, intent }) => heldSinceMs(wallMs, intent.attempt.beganUs)),
     ledgerEntries: Math.max(0, ...pages.map(({ committed, aborted }) => committed.length + aborted.length)),
   };
 }

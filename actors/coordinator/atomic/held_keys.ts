@@ -112,7 +112,7 @@ export class HeldKeys<Change extends HeldChange> {
   admit(key: Uint8Array, batch: Change[]): Change[] {
     if (this.#keys.size === 0 && !batch.some(isOfTransaction)) return batch;
     for (const { change } of batch) this.#noteHold(key, change);
-    const held = this.#keys.get(decodeLatin1(key));
+    const held = this.#find(key);
     if (held === undefined) return batch.sort(byTurn);
     if (batch.some(({ change }) => change.kind === "finish")) held.holder = null;
     if (held.holder !== null) {
@@ -137,7 +137,7 @@ export class HeldKeys<Change extends HeldChange> {
       const askAt = this.#messenger.now() + HELD_PATIENCE_MS;
       held.holder = {
         attempt,
-        createdMs: heldSinceMs(found),
+        createdMs: heldSinceMs(found.wallMs, attempt.beganUs),
         askAt,
         woundAt: Infinity,
         notBefore: 0,
@@ -168,6 +168,10 @@ export class HeldKeys<Change extends HeldChange> {
     this.#plan(held);
   }
 
+  #find(key: Uint8Array): HeldKey<Change> | undefined {
+    return this.#keys.size === 0 ? undefined : this.#keys.get(decodeLatin1(key));
+  }
+
   #open(key: Uint8Array): HeldKey<Change> {
     return this.#keys.getOrInsertComputed(decodeLatin1(key), (name) => new HeldKey(key.slice(), name));
   }
@@ -175,7 +179,7 @@ export class HeldKeys<Change extends HeldChange> {
   /** A hold ends with its attempt's validation of the key, or with its finish if the attempt writes the key. */
   #noteHold(key: Uint8Array, change: AtomicChange): void {
     if (change.kind === "finish") {
-      const held = this.#keys.get(decodeLatin1(key));
+      const held = this.#find(key);
       if (held) held.holds = held.holds.filter(({ attempt }) => !isSameAttempt(attempt, change.attempt));
     }
     if (change.kind !== "part" || change.attempt === undefined || change.holdMs === undefined) return;

@@ -6,7 +6,9 @@
  * all owners have answered.
  */
 
+import { putBytes } from "../../../storage/util/bytes.ts";
 import { NumberMap } from "../../../storage/util/number_map.ts";
+import { Slab } from "../../../storage/util/slab.ts";
 import type { NodeId } from "../../dynamo/object/ids.ts";
 import type { WriteAnswer } from "../../dynamo/quorum/answers.ts";
 import { isRecipient, type MissedKeys } from "../../dynamo/recovery/missed_keys.ts";
@@ -34,6 +36,7 @@ export class MissedWrites {
   /** The writes that wait for late answers, by correlation id. When `#newer` is full, it replaces `#older`. */
   #newer = new NumberMap<AwaitedWrite>();
   #older = new NumberMap<AwaitedWrite>();
+  readonly #keys = new Slab(1024, 256);
 
   constructor(
     readonly self: NodeId,
@@ -56,7 +59,9 @@ export class MissedWrites {
       this.#newer = new NumberMap();
     }
     // Copy the key, because it may be a view of a message with a large value.
-    this.#newer.set(correlationId, { key: new Uint8Array(key), silent });
+    const copy = this.#keys.take(key.length);
+    putBytes(copy, 0, key);
+    this.#newer.set(correlationId, { key: copy, silent });
   }
 
   onAnswer(correlationId: number, replica: NodeId, answer: WriteAnswer): void {

@@ -54,6 +54,9 @@ export interface ChangeSuccess extends Shown {
   readonly nowMs: number | null;
 }
 
+/** Assigning the optional fields is much faster than spreading them. */
+type NewSuccess = { -readonly [Field in keyof ChangeSuccess]: ChangeSuccess[Field] };
+
 /** The key of a batch, and what is needed to encode and decode its causal contexts. */
 export interface BatchKey {
   readonly key: Uint8Array;
@@ -234,32 +237,31 @@ export class ChangeBatch {
     const seen = isIntent && effect.next !== undefined
       ? this.#seenAfterCommit(state, created!)
       : this.#seenAt(state, showsValues, created);
-    return {
+    const success: NewSuccess = {
       ok: true,
-      ...(showsValues ? this.#show(state, created) : { values: [] }),
+      values: [],
       isWritten: effect.isWritten ?? effect.next !== undefined,
       answer: findings ? this.#report(findings, state, created) : answer,
-      ...(effect.next && { writtenMs: (isIntent ? intentOf(created!) : versionOf(created!)).wallMs }),
       context: encodeContext(seen, key, clusterId),
       nowMs: this.nowMs,
     };
+    if (effect.next) success.writtenMs = (isIntent ? intentOf(created!) : versionOf(created!)).wallMs;
+    return showsValues ? Object.assign(success, this.#show(state, created)) : success;
   }
 
   /** Returns the answer to a part. A state between two writes of the batch has no version, and so no name. */
   #report(
-    findings: PartFindings,
+    { failedChecks, hasFailedForGood, answers, expiresMs }: PartFindings,
     { current, writes }: BatchState,
     created: CreatedChange | null,
   ): Uint8Array {
     const exists = current !== null;
-    if (writes > 0) {
-      const state = writes < this.#state.writes ? "" : nameState(created!.dot, exists);
-      return encodeReport({ ...findings, state, exists, isPlain: false });
-    }
+    const encode = (state: string, isPlain: boolean) =>
+      encodeReport({ failedChecks, hasFailedForGood, answers, expiresMs, state, exists, isPlain });
+    if (writes > 0) return encode(writes < this.#state.writes ? "" : nameState(created!.dot, exists), false);
     const winner = chooseWinner(this.#read.siblings);
-    const state = nameState(winner ? originOf(winner) : NO_VERSION, exists);
     const isPlain = winner !== undefined && winner.ballot === undefined;
-    return encodeReport({ ...findings, state, exists, isPlain });
+    return encode(nameState(winner ? originOf(winner) : NO_VERSION, exists), isPlain);
   }
 
   /**

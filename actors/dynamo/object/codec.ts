@@ -7,9 +7,8 @@
  * {@link decodeObject} accepts only what {@link encodeObject} writes. It does not check the values themselves.
  * `verifyValues` does that, with the CRC-32C that is stored beside each value.
  *
- * Every request runs this code, so it avoids slow calls. Creating a view of the 16 bytes of an id takes 40 ns, and
- * converting them to a hex string takes 45 ns. So `layout.ts` caches the strings of recent writer ids. Small encodings
- * share a buffer (`storage/util/slab.ts`).
+ * Every request runs this code, so it avoids slow calls. The strings of recent ids are cached
+ * (`storage/util/hex_cache.ts`), and small encodings share a buffer (`storage/util/slab.ts`).
  */
 
 import { assert } from "../../../storage/util/assert.ts";
@@ -17,7 +16,7 @@ import {
   array,
   checked,
   encodeWhole,
-  hex,
+  recurringHex,
   struct,
   text,
   u64,
@@ -25,7 +24,8 @@ import {
   word,
 } from "../../../storage/util/binary.ts";
 import { ByteReader, readWhole } from "../../../storage/util/byte_reader.ts";
-import { putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
+import { ByteWriter } from "../../../storage/util/byte_writer.ts";
+import { putBytes, putHex, putU16, putU32, putU64 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import {
@@ -36,23 +36,22 @@ import {
   INTENT_MARK,
   KEEPS_SIBLINGS,
   LATE_MARK,
+  NEEDS_BALLOT,
   OVERWRITE,
-  putDigits,
   putId,
-  putWriterId,
+  RECENT_IDS,
+  RECENT_TERMS,
   REWRITE,
   SIBLING_BYTES,
-  termAt,
   TOMBSTONE,
   TYPED,
   VERSION,
-  writerIdAt,
 } from "./layout.ts";
 import { type Dot, isCounter, type VersionVector } from "./version_vector.ts";
 import { isContentType, type NewSibling, type Sibling, sizeBytes, type StoredObject } from "./object.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
 import { type Intent, INTENT_EFFECTS, transactionAttempt } from "./intent.ts";
-import { type Term, TERM_BYTES } from "./winner.ts";
+import type { Term } from "./winner.ts";
 
 const NO_BYTES = new Uint8Array(0);
 const slab = new Slab(64 * 1024, 4 * 1024);
@@ -65,8 +64,9 @@ const intentField = struct({
     (type) => type === "" || isContentType(type),
     "a content type that is not valid",
   ),
-  replaces: array(null, struct({ writerId: hex(ID_BYTES), counter: u64 })),
+  replaces: array(null, struct({ writerId: recurringHex(RECENT_IDS), counter: u64 })),
 });
+const intentWriter = new ByteWriter();
 
 /** Thrown when bytes are not the encoding of an object. */
 export class ObjectFormatError extends Error {
@@ -83,7 +83,7 @@ export function encodeObject(object: StoredObject): EncodedObject {
   bytes[0] = VERSION;
   let at = putU16(bytes, 1, vector.length);
   for (const { writerId, counter } of vector) {
-    at = putWriterId(bytes, at, writerId);
+    at = putId(bytes, at, writerId);
     at = putU64(bytes, at, counter);
   }
   at = putU32(bytes, at, siblings.length);
@@ -141,20 +141,20 @@ function putOptions(bytes: Uint8Array, start: number, sibling: Sibling): number 
     for (let i = 0; i < contentType.length; i++) bytes[at++] = contentType.charCodeAt(i);
   }
   if (inherited !== undefined) at = putDot(bytes, putU64(bytes, at, inherited.wallMs), inherited.dot);
-  if (ballot !== undefined) at = putU64(bytes, putDigits(bytes, at, ballot.term), ballot.serial);
+  if (ballot !== undefined) at = putU64(bytes, putHex(bytes, at, ballot.term), ballot.serial);
   return rewriteOf === undefined ? at : putDot(bytes, at, rewriteOf);
 }
 
 function putIntent(bytes: Uint8Array, start: number, intent: Intent, contentType: string = ""): number {
-  const field = encodeWhole(intentField, { ...intent, contentType });
+  const { attempt, effect, replaces } = intent;
+  intentWriter.clear();
+  const field = encodeWhole(intentField, { attempt, effect, contentType, replaces }, intentWriter);
   bytes[start] = INTENT_MARK;
-  const at = putU32(bytes, start + 1, field.length);
-  bytes.set(field, at);
-  return at + field.length;
+  return putBytes(bytes, putU32(bytes, start + 1, field.length), field);
 }
 
 function putDot(bytes: Uint8Array, at: number, { writerId, counter }: Dot): number {
-  return putU64(bytes, putWriterId(bytes, at, writerId), counter);
+  return putU64(bytes, putId(bytes, at, writerId), counter);
 }
 
 /**
@@ -233,7 +233,7 @@ function readSibling(reader: ObjectReader, vector: VersionVector, writerIndex: n
   if (flags & BALLOT) sibling.ballot = { term: reader.term(), serial: reader.u64() };
   if (flags & KEEPS_SIBLINGS) sibling.keepsSiblings = true;
   if (flags & REWRITE) sibling.rewriteOf = reader.dot();
-  const needsBallot = (flags & (INHERITS | REWRITE | KEEPS_SIBLINGS)) !== 0 || sibling.intent !== undefined;
+  const needsBallot = (flags & NEEDS_BALLOT) !== 0 || sibling.intent !== undefined;
   if (needsBallot && !(flags & BALLOT)) {
     throw new ObjectFormatError(
       "a stored value has flags that only an atomic change can set, but no ballot",
@@ -251,8 +251,8 @@ function readTypeOrIntent(reader: ObjectReader, sibling: NewSibling): void {
   }
   const field = readWhole(reader.view(reader.u32()), intentField.read);
   if (field === null) throw new ObjectFormatError("the object has an intent that is not valid");
-  const { contentType, ...intent } = field;
-  sibling.intent = intent;
+  const { attempt, effect, contentType, replaces } = field;
+  sibling.intent = { attempt, effect, replaces };
   if (contentType !== "") sibling.contentType = contentType;
 }
 
@@ -274,11 +274,11 @@ class ObjectReader extends ByteReader {
   }
 
   writerId(): WriterId {
-    return writerIdAt(this.source, this.advance(ID_BYTES));
+    return this.recurringHex(RECENT_IDS);
   }
 
   term(): Term {
-    return termAt(this.source, this.advance(TERM_BYTES));
+    return this.recurringHex(RECENT_TERMS);
   }
 
   dot(): Dot {

@@ -13,7 +13,6 @@ import { merge } from "./merge.ts";
 import { decodeObject, encodeObject, ObjectFormatError } from "./codec.ts";
 import { objectHash } from "./hash.ts";
 import { clockOf } from "./testing/objects.ts";
-import { termAt } from "./layout.ts";
 
 const A = "a1".repeat(16);
 const B = "b2".repeat(16);
@@ -237,11 +236,4 @@ Deno.test("object codec: the example in storage/FORMAT.md is correct", () => {
   const both = merge(deleted.object, bar2.object);
   assertEquals(decodeObject(bytes), both);
   assertEquals(encodeObject(both).toHex(), bytes.toHex());
-});
-
-Deno.test("the cache of terms tells two terms apart, in whichever byte they differ", () => {
-  const term = new Uint8Array(24).fill(7);
-  for (let at = 0; at < term.length; at++) {
-    for (const encoded of [term, term.with(at, 8), term]) assertEquals(termAt(encoded, 0), encoded.toHex());
-  }
 });

@@ -29,7 +29,7 @@ import { crc32c } from "../../../storage/util/crc32c.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 import { type Dot, EMPTY_VECTOR, isCounter, type VersionVector } from "./version_vector.ts";
-import { ID_BYTES, putWriterId, writerIdAt } from "./layout.ts";
+import { ID_BYTES, putId, RECENT_IDS } from "./layout.ts";
 
 const COUNT_BYTES = 4;
 const ENTRY_BYTES = 32;
@@ -76,7 +76,7 @@ export function encodeContext(
   const bytes = slab.take(COUNT_BYTES + ENTRY_BYTES * dots.length + CHECKSUM_BYTES);
   let at = putU32(bytes, 0, vector.length + (isAbsent ? ABSENT : 0));
   for (const { writerId, counter } of dots) {
-    at = putWriterId(bytes, at, writerId);
+    at = putId(bytes, at, writerId);
     at = putU64(bytes, at + 8, counter);
   }
   putU32(bytes, at, checksum(bytes, key, clusterId));
@@ -106,7 +106,7 @@ function decodeVector(bytes: Uint8Array, count: number, end: number): CausalCont
   const vector: Dot[] = [];
   for (let i = 0; i < dots; i++) {
     const at = COUNT_BYTES + ENTRY_BYTES * i;
-    const writerId = writerIdAt(bytes, at);
+    const writerId = RECENT_IDS.read(bytes, at);
     const counter = u64At(bytes, at + ID_BYTES + 8);
     if (u64At(bytes, at + ID_BYTES) !== 0 || !isCounter(counter)) return null;
     if (i === count) return { vector, own: { writerId, counter } };

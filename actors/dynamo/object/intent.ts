@@ -6,8 +6,10 @@
  * `winner.ts` ignores it, and no reader may answer from an object that has one.
  */
 
-import { hex, type Layout, struct, u16, u64 } from "../../../storage/util/binary.ts";
+import { type Layout, recurringHex, struct, u16, u64 } from "../../../storage/util/binary.ts";
+import { HexCache } from "../../../storage/util/hex_cache.ts";
 import type { NodeId } from "./ids.ts";
+import { RECENT_IDS } from "./layout.ts";
 import type { Sibling, StoredObject } from "./object.ts";
 import { covers, type Dot, type VersionVector } from "./version_vector.ts";
 import { compareBallots } from "./winner.ts";
@@ -32,12 +34,14 @@ export interface TransactionAttempt {
 export const RUN_BYTES = 8;
 
 export const transactionAttempt: Layout<TransactionAttempt> = struct({
-  coordinator: hex(16),
+  coordinator: recurringHex(RECENT_IDS),
   ledger: u16,
-  run: hex(RUN_BYTES),
+  run: recurringHex(new HexCache(RUN_BYTES)),
   number: u64,
   beganUs: u64,
 });
+/** The position of `beganUs` in an encoded attempt. */
+export const BEGAN_AT: number = 16 + 2 + RUN_BYTES + 8;
 
 /** What a commit does to the key. The position in this list is stored, so only append to it. */
 export const INTENT_EFFECTS = ["none", "delete", "value"] as const;
@@ -59,8 +63,8 @@ export const ORPHAN_MS = 10_000;
  * Since when an intent counts as holding its key. Its write time alone may be years ahead, because it exceeds that of
  * every earlier version, even of one from a node whose clock was wrong.
  */
-export function heldSinceMs({ wallMs, intent }: IntentSibling): number {
-  return Math.min(wallMs, Math.ceil(intent.attempt.beganUs / 1_000));
+export function heldSinceMs(wallMs: number, beganUs: number): number {
+  return Math.min(wallMs, Math.ceil(beganUs / 1_000));
 }
 
 /**

@@ -3,9 +3,10 @@
  * "Object", explains it.
  */
 
-import { u32At } from "../../../storage/util/bytes.ts";
+import { putHex, u16At, u32At } from "../../../storage/util/bytes.ts";
+import { HexCache } from "../../../storage/util/hex_cache.ts";
 import type { RequestId, WriterId } from "./ids.ts";
-import { NO_TERM, type Term, TERM_BYTES } from "./winner.ts";
+import { TERM_BYTES } from "./winner.ts";
 
 /** The version of the encoding. It is the first byte of an object. */
 export const VERSION = 5;
@@ -55,8 +56,12 @@ export const BALLOT = 32;
 export const REWRITE = 64;
 /** Flag of a sibling: it is an atomic change, and the leader kept the key's other values as its siblings. */
 export const KEEPS_SIBLINGS = 128;
+/** The flags that only an atomic change can set. */
+export const NEEDS_BALLOT: number = INHERITS | REWRITE | KEEPS_SIBLINGS;
 /** A length that no content type has. See {@link TYPED}. */
 export const INTENT_MARK = 0;
+/** Bytes of an intent's mark and size. */
+export const INTENT_HEADER_BYTES = 5;
 /**
  * Bytes of an intent's field without the content type and the replaced dots: the mark, the size and the fixed fields.
  */
@@ -71,90 +76,32 @@ export const BALLOT_BYTES: number = TERM_BYTES + 8;
  */
 export function valueAt(bytes: Uint8Array, at: number, flags: number): number {
   if (flags & EXPIRES) at += TIME_BYTES;
-  if (flags & TYPED) at += bytes[at] === INTENT_MARK ? 5 + u32At(bytes, at + 1) : 1 + (bytes[at] ?? 0);
+  if (flags & TYPED) {
+    at += bytes[at] === INTENT_MARK ? INTENT_HEADER_BYTES + u32At(bytes, at + 1) : 1 + (bytes[at] ?? 0);
+  }
   if (flags & INHERITS) at += WRITE_TIME_BYTES;
   if (flags & BALLOT) at += BALLOT_BYTES;
   if (flags & REWRITE) at += VECTOR_ENTRY_BYTES;
   return at;
 }
 
-/** Returns the value (0 to 15) of the hex digit at position `at` of `id`. */
-function digitAt(id: string, at: number): number {
-  const code = id.charCodeAt(at);
-  return (code & 15) + 9 * (code >> 6);
+/** Returns the offset after the vector of an encoded object. The number of siblings follows there, in four bytes. */
+export function vectorEndOf(record: Uint8Array): number {
+  return VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
+}
+
+/** Returns the offset after the sibling that begins at `at`. */
+export function siblingEndAt(bytes: Uint8Array, at: number): number {
+  return valueAt(bytes, at + SIBLING_BYTES, bytes[at + FLAGS_AT]!) + u32At(bytes, at + LENGTH_AT);
 }
 
 /** Writes an id, and returns the position after it. */
 export function putId(bytes: Uint8Array, at: number, id: WriterId | RequestId): number {
   if (id.length !== ID_DIGITS) throw new RangeError(`an id must have ${ID_DIGITS} digits, not ${id.length}`);
-  return putDigits(bytes, at, id);
+  return putHex(bytes, at, id);
 }
 
-/**
- * Writes hex digits as bytes, and returns the position after them. Takes 50 ns per id, compared with 390 ns for
- * `fromHex`.
- */
-export function putDigits(bytes: Uint8Array, at: number, hex: string): number {
-  for (let i = 0; i < hex.length; i += 2) {
-    bytes[at++] = digitAt(hex, i) << 4 | digitAt(hex, i + 1);
-  }
-  return at;
-}
-
-/**
- * A cache of recent writer ids. This array holds their bytes, and `seenWriters` holds their hex strings. The last byte
- * of an id selects its slot. Different ids can share a slot, so a lookup must compare all bytes.
- */
-const seenIds = new Uint8Array(256 * ID_BYTES);
-const seenWriters: WriterId[] = new Array(256).fill("0".repeat(ID_DIGITS));
-
-/** Reads a writer id. The same few writers occur again and again, so most ids come from the cache. */
-export function writerIdAt(bytes: Uint8Array, at: number): WriterId {
-  return cachedHexAt(bytes, at, ID_BYTES, seenIds, seenWriters, bytes[at + ID_BYTES - 1]!);
-}
-
-/**
- * A cache of recent terms, like the writer id cache. The last byte of a term's number and the last byte of its writer
- * id select the slot.
- */
-const seenTermBytes = new Uint8Array(256 * TERM_BYTES);
-const seenTerms: Term[] = new Array(256).fill(NO_TERM);
-
-/** Reads a term. Most terms come from the cache. */
-export function termAt(bytes: Uint8Array, at: number): Term {
-  const last = at + TERM_BYTES - 1;
-  return cachedHexAt(bytes, at, TERM_BYTES, seenTermBytes, seenTerms, bytes[last - ID_BYTES]! ^ bytes[last]!);
-}
-
-function cachedHexAt(
-  bytes: Uint8Array,
-  at: number,
-  sizeBytes: number,
-  seenBytes: Uint8Array,
-  seenHex: string[],
-  slot: number,
-): string {
-  const seenAt = slot * sizeBytes;
-  for (let i = 0; i < sizeBytes; i++) {
-    if (bytes[at + i] !== seenBytes[seenAt + i]) {
-      const found = bytes.subarray(at, at + sizeBytes);
-      seenBytes.set(found, seenAt);
-      const hex = found.toHex();
-      seenHex[slot] = hex;
-      return hex;
-    }
-  }
-  return seenHex[slot]!;
-}
-
-/** Writes a writer id, and returns the position after it. Most ids come from the cache, as in {@link writerIdAt}. */
-export function putWriterId(bytes: Uint8Array, at: number, writerId: WriterId): number {
-  const slot = digitAt(writerId, ID_DIGITS - 2) << 4 | digitAt(writerId, ID_DIGITS - 1);
-  const seenAt = slot * ID_BYTES;
-  if (seenWriters[slot] !== writerId) {
-    putId(seenIds, seenAt, writerId);
-    seenWriters[slot] = writerId;
-  }
-  for (let i = 0; i < ID_BYTES; i++) bytes[at + i] = seenIds[seenAt + i]!;
-  return at + ID_BYTES;
-}
+/** The recent ids of writers and nodes. */
+export const RECENT_IDS: HexCache = new HexCache(ID_BYTES);
+/** Each partition has a term of its own. */
+export const RECENT_TERMS: HexCache = new HexCache(TERM_BYTES, 4_096);

@@ -1,8 +1,7 @@
 /**
  * Most objects are simple: they hold a single value, no optional fields such as an expiry time, and a short version
- * vector. This module has two shortcuts for them. A replica validates a simple object without decoding
- * it, because decoding takes longer than storing. And if a new object just overwrites the only value of the stored
- * object, the replica stores the new object without a merge.
+ * vector. A replica validates such an object without decoding it, because decoding takes longer than storing. And most
+ * objects, simple or not, just replace the stored object. The replica then neither decodes the old one nor merges.
  */
 
 import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";
@@ -11,17 +10,21 @@ import { isCounter } from "./version_vector.ts";
 import { LONG } from "./pruning.ts";
 import type { EncodedObject, WriterId } from "./ids.ts";
 import {
+  BALLOT,
   CRC_AT,
   FLAGS_AT,
   ID_BYTES,
   LENGTH_AT,
+  NEEDS_BALLOT,
   OVERWRITE,
+  RECENT_IDS,
   SIBLING_BYTES,
+  siblingEndAt,
   TIME_AT,
   VECTOR_AT,
   VECTOR_ENTRY_BYTES,
+  vectorEndOf,
   VERSION,
-  writerIdAt,
 } from "./layout.ts";
 
 /**
@@ -29,7 +32,7 @@ import {
  * fields. Its version vector must have fewer than `long` entries.
  */
 export function isSimple(record: EncodedObject, long: number = LONG): boolean {
-  const vectorEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
+  const vectorEnd = vectorEndOf(record);
   const at = vectorEnd + 4;
   const valueAt = at + SIBLING_BYTES;
   if (
@@ -49,34 +52,47 @@ export function isSimple(record: EncodedObject, long: number = LONG): boolean {
 
 /** Returns the writer's counter in the version vector of an encoded object; 0 if the writer has no entry. */
 export function readCounter(record: EncodedObject, writerId: WriterId): number {
-  const vectorEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
+  const vectorEnd = vectorEndOf(record);
   for (let entry = VECTOR_AT; entry < vectorEnd; entry += VECTOR_ENTRY_BYTES) {
-    if (writerIdAt(record, entry) === writerId) return u64At(record, entry + ID_BYTES);
+    if (RECENT_IDS.read(record, entry) === writerId) return u64At(record, entry + ID_BYTES);
   }
   return 0;
 }
 
 /**
- * A fast check that avoids a merge. `newer` must be simple. True if `older` has a single version, the vector of `newer`
- * covers the vector of `older`, and `older` does not know the version of `newer`. The merge would then be `newer`.
+ * A fast check that avoids a merge. `newer` must be valid. True if its vector covers the vector of `older`, and `older`
+ * knows none of its siblings. The merge would then be `newer`. False for a long vector, which would take longer.
  */
 export function replaces(newer: EncodedObject, older: EncodedObject): boolean {
-  const newerEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(newer, 1);
-  const olderEnd = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(older, 1);
-  const olderAt = olderEnd + 4;
-  if (
-    older[0] !== VERSION || u32At(older, olderEnd) !== 1 || (older[olderAt + FLAGS_AT]! & ~OVERWRITE) !== 0 ||
-    olderAt + SIBLING_BYTES + u32At(older, olderAt + LENGTH_AT) !== older.length
-  ) return false;
-  const writerAt = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(newer, newerEnd + 4);
-  let at = VECTOR_AT;
-  for (let entry = VECTOR_AT; entry < olderEnd; entry += VECTOR_ENTRY_BYTES) {
-    while (at < newerEnd && !isSameId(older, entry, newer, at)) at += VECTOR_ENTRY_BYTES;
-    if (at === newerEnd) return false;
-    const maxCounter = at === writerAt ? u64At(newer, newerEnd + 6) - 1 : u64At(newer, at + ID_BYTES);
-    if (u64At(older, entry + ID_BYTES) > maxCounter) return false;
+  if (u16At(newer, 1) >= LONG || !isFramed(older)) return false;
+  for (let entry = VECTOR_AT, end = vectorEndOf(older); entry < end; entry += VECTOR_ENTRY_BYTES) {
+    if (u64At(older, entry + ID_BYTES) > counterFor(newer, older, entry)) return false;
   }
-  return true;
+  const firstAt = vectorEndOf(newer) + 4;
+  for (let at = firstAt; at < newer.length; at = siblingEndAt(newer, at)) {
+    const entry = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(newer, at);
+    if (u64At(newer, at + 2) <= counterFor(older, newer, entry)) return false;
+  }
+  return firstAt < newer.length;
+}
+
+/** Whether the format, the counts, the flags and the lengths of a record fit together. */
+function isFramed(record: EncodedObject): boolean {
+  let count = u32At(record, vectorEndOf(record));
+  let at = vectorEndOf(record) + 4;
+  for (; count > 0 && at < record.length; count--, at = siblingEndAt(record, at)) {
+    const flags = record[at + FLAGS_AT]!;
+    if (flags & NEEDS_BALLOT && !(flags & BALLOT)) return false;
+  }
+  return record[0] === VERSION && count === 0 && at === record.length;
+}
+
+/** Returns the counter that `record` has for the writer whose id is at the offset `idAt` of `other`; 0 if it has none. */
+function counterFor(record: EncodedObject, other: Uint8Array, idAt: number): number {
+  for (let entry = VECTOR_AT, end = vectorEndOf(record); entry < end; entry += VECTOR_ENTRY_BYTES) {
+    if (isSameId(record, entry, other, idAt)) return u64At(record, entry + ID_BYTES);
+  }
+  return 0;
 }
 
 /** Whether the 16-byte id at offset `a` sorts before the id at offset `b`. */

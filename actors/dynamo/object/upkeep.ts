@@ -1,25 +1,26 @@
 /**
  * Determines which background work (expiry, tombstone collection, pruning) an encoded object needs. Every write checks
- * both its old and its new record, so for speed an object with one sibling is usually inspected without decoding it. A
- * record that is not a valid object needs no work.
+ * both its old and its new record, so for speed an object with one sibling, or one version and an intent, is usually
+ * inspected without decoding it. A record that is not a valid object needs no work.
  */
 
 import { u16At, u32At, u64At } from "../../../storage/util/bytes.ts";
 import { decodeObject, ObjectFormatError } from "./codec.ts";
 import { expiresAt } from "./conflicts.ts";
 import type { EncodedObject } from "./ids.ts";
-import { findIntent } from "./intent.ts";
+import { BEGAN_AT, findIntent, heldSinceMs, ORPHAN_MS } from "./intent.ts";
 import {
   EXPIRES,
   FLAGS_AT,
+  INTENT_HEADER_BYTES,
   INTENT_MARK,
   SIBLING_BYTES,
+  siblingEndAt,
   TIME_AT,
   TOMBSTONE,
   TYPED,
   valueAt,
-  VECTOR_AT,
-  VECTOR_ENTRY_BYTES,
+  vectorEndOf,
 } from "./layout.ts";
 import type { StoredObject } from "./object.ts";
 import { hasLongHistory, isDeleted, LONG } from "./pruning.ts";
@@ -32,6 +33,7 @@ const decoded = new WeakMap<EncodedObject, StoredObject>();
 export function readIsDeleted(record: EncodedObject): boolean {
   const at = onlySiblingAt(record);
   if (at >= 0) return (record[at + FLAGS_AT]! & TOMBSTONE) !== 0;
+  if (usualIntentAt(record) >= 0) return false;
   const object = tryDecode(record);
   return object !== null && isDeleted(object);
 }
@@ -39,12 +41,17 @@ export function readIsDeleted(record: EncodedObject): boolean {
 /** Like `expiresAt`, for an encoded object. */
 export function readExpiresMs(record: EncodedObject): number {
   const at = onlySiblingAt(record);
-  if (at < 0) {
-    const object = tryDecode(record);
-    return object === null ? Infinity : expiresAt(object);
+  if (at >= 0) {
+    const expires = (record[at + FLAGS_AT]! & (TOMBSTONE | EXPIRES)) === EXPIRES;
+    return expires ? u64At(record, at + SIBLING_BYTES) : Infinity;
   }
-  const expires = (record[at + FLAGS_AT]! & (TOMBSTONE | EXPIRES)) === EXPIRES;
-  return expires ? u64At(record, at + SIBLING_BYTES) : Infinity;
+  const intentAt = usualIntentAt(record);
+  if (intentAt >= 0) {
+    const beganUs = u64At(record, typeAt(record, intentAt) + INTENT_HEADER_BYTES + BEGAN_AT);
+    return heldSinceMs(u64At(record, intentAt + TIME_AT), beganUs) + ORPHAN_MS;
+  }
+  const object = tryDecode(record);
+  return object === null ? Infinity : expiresAt(object);
 }
 
 /**
@@ -55,6 +62,7 @@ export function readExpiresMs(record: EncodedObject): number {
 export function readExistsUntilMs(record: EncodedObject): number | null {
   const at = onlySiblingAt(record);
   if (at >= 0 && !hasIntentAt(record, at)) return readIsDeleted(record) ? 0 : readExpiresMs(record);
+  if (usualIntentAt(record) >= 0) return null;
   const object = tryDecode(record);
   if (object === null || findIntent(object.siblings) !== undefined) return null;
   const winner = chooseWinner(object.siblings);
@@ -64,9 +72,12 @@ export function readExistsUntilMs(record: EncodedObject): number | null {
 }
 
 function hasIntentAt(record: EncodedObject, siblingAt: number): boolean {
-  const flags = record[siblingAt + FLAGS_AT]!;
-  const typeAt = valueAt(record, siblingAt + SIBLING_BYTES, flags & EXPIRES);
-  return (flags & TYPED) !== 0 && record[typeAt] === INTENT_MARK;
+  return (record[siblingAt + FLAGS_AT]! & TYPED) !== 0 && record[typeAt(record, siblingAt)] === INTENT_MARK;
+}
+
+/** Returns the position of the field that holds a sibling's content type or its intent. */
+function typeAt(record: EncodedObject, siblingAt: number): number {
+  return valueAt(record, siblingAt + SIBLING_BYTES, record[siblingAt + FLAGS_AT]! & EXPIRES);
 }
 
 /**
@@ -78,6 +89,7 @@ export function readRemovableMs(record: EncodedObject, longHistory: number = LON
   const at = onlySiblingAt(record);
   if (at >= 0 && record[at + FLAGS_AT]! & TOMBSTONE) return u64At(record, at + TIME_AT);
   if (at >= 0 && u16At(record, 1) < longHistory) return Infinity;
+  if (usualIntentAt(record) >= 0) return Infinity;
   const object = tryDecode(record);
   if (object === null) return Infinity;
   if (!isDeleted(object)) return hasLongHistory(object, longHistory) ? 0 : Infinity;
@@ -86,8 +98,16 @@ export function readRemovableMs(record: EncodedObject, longHistory: number = LON
 
 /** Returns the position of the only sibling; -1 if the object has none or several. */
 function onlySiblingAt(record: EncodedObject): number {
-  const countAt = VECTOR_AT + VECTOR_ENTRY_BYTES * u16At(record, 1);
+  const countAt = vectorEndOf(record);
   return u32At(record, countAt) === 1 ? countAt + 4 : -1;
+}
+
+/** Returns the position of the intent if the object has one version and then one intent, as after a prepare; else -1. */
+function usualIntentAt(record: EncodedObject): number {
+  const countAt = vectorEndOf(record);
+  if (u32At(record, countAt) !== 2 || hasIntentAt(record, countAt + 4)) return -1;
+  const at = siblingEndAt(record, countAt + 4);
+  return hasIntentAt(record, at) && siblingEndAt(record, at) === record.length ? at : -1;
 }
 
 function tryDecode(record: EncodedObject): StoredObject | null {

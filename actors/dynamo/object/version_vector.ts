@@ -68,7 +68,8 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   const at = indexOf(vector, dot.writerId);
   const present = vector[at]?.writerId === dot.writerId;
   if (present && vector[at]!.counter >= dot.counter) return vector;
-  return present ? vector.with(at, dot) : vector.toSpliced(at, 0, dot);
+  if (!present) return vector.toSpliced(at, 0, dot);
+  return vector.map((entry, index) => index === at ? dot : entry); // several times faster than `with`
 }
 
 /** Merges two vectors. The result includes exactly the writes that `a` or `b` includes. */

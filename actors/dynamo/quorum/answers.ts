@@ -8,6 +8,7 @@ import {
   type Layout,
   option,
   optional,
+  recurringHex,
   rest,
   since,
   struct,
@@ -17,7 +18,7 @@ import {
   variants,
 } from "../../../storage/util/binary.ts";
 import { HASH_BYTES } from "../object/hash.ts";
-import { TERM_BYTES } from "../object/winner.ts";
+import { RECENT_TERMS } from "../object/layout.ts";
 
 /** The round of tombstone collection in which the sender read or created an object. */
 export const gcRound = u64;
@@ -43,7 +44,7 @@ const epoch = optional(2, u64);
  * The replica's term for the partition. Included only in a response to an atomic call, and not while the replica may
  * have forgotten a term (`actors/dynamo/atomic/reading.ts`).
  */
-const termed = { flags: u8, term: optional(1, hex(TERM_BYTES)) };
+const termed = { flags: u8, term: optional(1, recurringHex(RECENT_TERMS)) };
 
 /**
  * The hash of the complete object (`hashOfWhole` in `read_quorum.ts`). Set only if the replica omitted the values from

@@ -21,8 +21,9 @@ const CRC_TABLE = Uint16Array.from({ length: 256 }, (_, byte) => {
  * or empty. Keys with the same tag share a slot, so applications use a tag to keep related keys together.
  */
 export function hashTagOf(key: Uint8Array): Uint8Array {
-  const open = key.indexOf(0x7b);
-  const close = open < 0 ? -1 : key.indexOf(0x7d, open);
+  let open = 0;
+  while (open < key.length && key[open] !== 0x7b) open++; // for a short key, faster than `indexOf`
+  const close = open < key.length ? key.indexOf(0x7d, open) : -1;
   return close > open + 1 ? key.subarray(open + 1, close) : key;
 }
 

@@ -640,6 +640,7 @@ export class Session implements ControlClient, DismissibleSession {
 
   #wake(): void {
     const waiters = this.#waiters;
+    if (waiters.length === 0) return;
     this.#waiters = [];
     for (const waiter of waiters) waiter();
   }

@@ -90,7 +90,7 @@ export class SessionOutput {
   async #writeNext(): Promise<void> {
     const bytes = this.#buffer.take();
     for (let at = 0; at < bytes.length;) {
-      const count = await scheduleWrite(this.client, bytes.subarray(at));
+      const count = await scheduleWrite(this.client, at === 0 ? bytes : bytes.subarray(at));
       at += count;
       this.events.onTraffic(count);
     }

@@ -20,6 +20,7 @@
 
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
+import { Slab } from "../../../storage/util/slab.ts";
 import { type Arguments, word, wrongArity } from "./arguments.ts";
 import { BIT_COMMANDS } from "./bit_commands.ts";
 import { type DataCommand, type DataCommands, fitsArity, keysOf, roleOf } from "./command.ts";
@@ -128,10 +129,13 @@ export function runStep(space: KeySpace, calls: readonly Arguments[], protocol: 
   return ends.map((end, index) => result.subarray(ends[index - 1] ?? 0, end));
 }
 
+const USUAL_REPLY_BYTES = 64;
+const slab = new Slab(4 * 1024, USUAL_REPLY_BYTES);
+
 /** Encodes the replies of a step, and charges the work to the step. Aborts the step if the replies get too large. */
 export class StepWriter extends ReplyWriter {
   constructor(readonly meter: WorkMeter) {
-    super();
+    super(slab.take(USUAL_REPLY_BYTES));
   }
 
   override write(reply: RedisReply): void {

@@ -11,8 +11,8 @@
  * while more input is expected.
  */
 
+import { putPart } from "../../../storage/collections/entries.ts";
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
-
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { Slab } from "../../../storage/util/slab.ts";
 
@@ -189,19 +189,19 @@ export class CommandReader {
     if (this.#bytes[end] !== CR || this.#bytes[end + 1] !== LF) {
       throw new ProtocolError("invalid bulk length");
     }
-    const argument = this.#bytes.subarray(this.#at, end);
-    const fillsBuffer = argument.length > LIMITS.busyBufferBytes &&
-      argument.length + 2 === this.#bytes.length;
-    if (!this.#isSkipping) this.#arguments.push(fillsBuffer ? argument : this.#copyOf(argument));
+    if (!this.#isSkipping) this.#arguments.push(this.#take(this.#at, end));
     this.#at = end + 2;
     this.#argumentBytes = -1;
     this.#missing--;
     return true;
   }
 
-  #copyOf(argument: Uint8Array): Uint8Array {
-    const copy = this.#slab.take(argument.length);
-    copy.set(argument);
+  /** Returns a copy of an argument, unless it has the buffer to itself. */
+  #take(from: number, to: number): Uint8Array {
+    const fillsBuffer = to - from > LIMITS.busyBufferBytes && to - from + 2 === this.#bytes.length;
+    if (fillsBuffer) return this.#bytes.subarray(from, to);
+    const copy = this.#slab.take(to - from);
+    putPart(copy, 0, this.#bytes, from, to);
     return copy;
   }
 

@@ -8,6 +8,7 @@ import { readAnswer, writeAnswer } from "../../../actors/dynamo/quorum/answers.t
 import { atomicChange } from "../../../actors/dynamo/atomic/change_layout.ts";
 import type { AtomicOutcome } from "../../../actors/dynamo/atomic/leader.ts";
 import { leaderPriorityFields } from "../../../actors/dynamo/gossip/leader_priority.ts";
+import { RECENT_IDS } from "../../../actors/dynamo/object/layout.ts";
 import {
   failureFields,
   getSuccessFields,
@@ -16,13 +17,13 @@ import {
 import {
   array,
   flag,
-  hex,
   inHeader,
   instant,
   type Layout,
   nullable,
   option,
   optional,
+  recurringHex,
   sized,
   struct,
   u16,
@@ -58,7 +59,7 @@ const routedChange: Layout<RoutedChange> = struct({
   mayUseReserve: flag(2),
   hasShortTimeout: option(4),
   createBy: instant,
-  leader: hex(16),
+  leader: recurringHex(RECENT_IDS),
   believed: struct(leaderPriorityFields),
   epoch: u64,
   key: sized(u16),

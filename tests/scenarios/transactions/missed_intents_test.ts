@@ -187,6 +187,6 @@ Deno.test(
 );
 
 testWithSubstitutes("planted bug is caught: an intent is as old as its write time says", async () => {
-  substitute(intentModule, () => ({ heldSinceMs: ({ wallMs }) => wallMs }));
+  substitute(intentModule, () => ({ heldSinceMs: (wallMs) => wallMs }));
   await assertRejects(resolveOrphansAfterWrongClock, DenamoError, "an atomic call needs a majority");
 });
