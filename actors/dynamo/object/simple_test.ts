@@ -2,15 +2,21 @@ import * as fc from "fast-check";
 import { encodeUtf8, equalBytes } from "../../../storage/util/bytes.ts";
 import { crc32c } from "../../../storage/util/crc32c.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { createChange } from "../atomic/draft.ts";
+import { expiresAt } from "./conflicts.ts";
+import { findIntent } from "./intent.ts";
+import { readExistsUntilMs, readExpiresMs, readIsDeleted, readRemovableMs } from "./upkeep.ts";
+import { NO_TERM } from "./winner.ts";
 import { counterOf, withDot } from "./version_vector.ts";
 import { decodeObject, encodeObject } from "./codec.ts";
-import { LONG } from "./pruning.ts";
+import { isDeleted, LONG } from "./pruning.ts";
 import { FLAGS_AT, SIBLING_BYTES } from "./layout.ts";
 import { merge } from "./merge.ts";
 import { createVersion, type StoredObject, verifyValues } from "./object.ts";
 import { isSimple, readCounter, replaces } from "./simple.ts";
 
 const ACTORS = ["a1", "b2", "c3"].map((byte) => byte.repeat(16));
+const ATTEMPT = { coordinator: ACTORS[0]!, ledger: 1, run: "d4".repeat(8), number: 2, beganUs: 1e15 - 7_001 };
 
 /** Clients write a key, each with the context of an earlier object, or of none. Returns all objects that exist. */
 const histories = fc.array(
@@ -19,7 +25,7 @@ const histories = fc.array(
     onto: fc.constantFrom(0, 0, 0, 1, 2),
     seen: fc.constantFrom(0, 0, 0, 1, 9),
     value: fc.constantFrom("", "v", "value"),
-    is: fc.constantFrom("put", "put", "put", "delete", "expiring", "merge", "retry"),
+    is: fc.constantFrom("put", "put", "put", "delete", "expiring", "merge", "retry", "change", "prepare"),
   }),
   { maxLength: 24 },
 ).map((steps) => {
@@ -29,6 +35,17 @@ const histories = fc.array(
     const [local, other] = [latest(onto), latest(seen)];
     if (is === "merge") return void objects.push(local && other && merge(local, other));
     const value = is === "delete" ? null : encodeUtf8(text);
+    const dot = { writerId: ACTORS[writerId]!, counter: 2 * n + 1 };
+    if (is === "change" || is === "prepare") {
+      const next = seen === 0 ? { value: value! } : null;
+      const write = is === "change" ? { next, replacesAll: seen !== 1 } : {
+        next: "same" as const,
+        replacesAll: false,
+        intent: { attempt: ATTEMPT, next, replacesAll: true },
+      };
+      const changed = createChange(local, { ...write, term: NO_TERM, read: local, nowMs: 0 }, dot, 1e12);
+      return void (changed.ok && objects.push(changed.object));
+    }
     const outcome = createVersion(local, {
       context: other?.vector ?? [],
       value,
@@ -37,7 +54,7 @@ const histories = fc.array(
       attempt: is === "retry" ? n + 1 : 0,
       wallMs: 1e12 + n % 3,
       expiresMs: is === "expiring" ? 5 : undefined,
-      dot: { writerId: ACTORS[writerId]!, counter: n + 1 },
+      dot,
     });
     if (outcome.ok) objects.push(outcome.object);
   });
@@ -49,7 +66,8 @@ Deno.test("isSimple() is true only for an object with a single value that does n
   await fc.assert(fc.property(histories, (objects) => {
     for (const object of objects) {
       const { vector, siblings: [first, ...others] } = object;
-      const isPlain = first !== undefined && !first.tombstone && first.expiresMs === undefined;
+      const isPlain = first !== undefined && !first.tombstone && first.expiresMs === undefined &&
+        !first.ballot;
       const expected = others.length === 0 && isPlain && vector.length < LONG;
       const record = encodeObject(object);
       assertEquals(isSimple(record), expected);
@@ -66,7 +84,6 @@ Deno.test("if replaces(newer, older) is true, merging the two objects gives exac
     fc.property(histories, (objects) => {
       const records = objects.map((object) => encodeObject(object));
       records.forEach((newer, i) => {
-        if (!isSimple(newer)) return;
         records.forEach((older, j) => {
           if (!replaces(newer, older)) return;
           replaced++;
@@ -95,6 +112,24 @@ Deno.test("isSimple(), which validates an object without decoding it, never acce
     }),
     { numRuns: 500 },
   );
+});
+
+Deno.test("the background work of an object with an intent is the same, whether or not it is decoded", async () => {
+  let usual = 0;
+  await fc.assert(
+    fc.property(histories, (objects) => {
+      for (const object of objects.filter(({ siblings }) => findIntent(siblings))) {
+        const record = encodeObject(object);
+        if (object.siblings.length === 2) usual++;
+        assertEquals(
+          [readIsDeleted(record), readExpiresMs(record), readExistsUntilMs(record), readRemovableMs(record)],
+          [isDeleted(object), expiresAt(object), null, Infinity],
+        );
+      }
+    }),
+    { numRuns: 200 },
+  );
+  assert(usual > 50);
 });
 
 /** Overwrites `local` with a value of one byte. */
