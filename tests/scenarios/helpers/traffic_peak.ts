@@ -141,9 +141,10 @@ export function testPeakOf(kind: keyof typeof CALLS): void {
 }
 
 /** Declares the test of a peak of about 2.5 times the capacity on slow disks. */
-export function testPeakWithSyncsOf(syncMs: number): void {
-  Deno.test(`with syncs of ${syncMs} ms, a peak is served, and under 0.1 % of its sets end in doubt`, () =>
-    onStage({}, async (stage) => {
+export function testPeakWithSyncsOf(syncMs: number, seed: number = 1): void {
+  const name = `with syncs of ${syncMs} ms, a peak is served, and under 0.1 % of its sets end in doubt`;
+  Deno.test(seed === 1 ? name : `${name} (seed ${seed})`, () =>
+    onStage({ seed }, async (stage) => {
       const call = await eightClients(stage, "set");
       slowAllDisks(stage.world, syncMs);
       await letMessagesTakeTime(stage.world);

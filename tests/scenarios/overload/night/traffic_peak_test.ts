@@ -27,6 +27,8 @@ testPeakOf("get");
 testPeakOf("increment");
 testPeakWithSyncsOf(200);
 testPeakWithSyncsOf(500);
+// With this seed, writes wait in the mailboxes of a node for longer than an attempt may normally take.
+testPeakWithSyncsOf(500, 11);
 
 Deno.test("planted bug: without the limits, the same peak stops the cluster", () =>
   onStage({}, async (stage) => {
@@ -56,7 +58,7 @@ Deno.test("a burst of increments of one key in far zones uses all its time", () 
     await sleep(5_000);
     const ends = await times(10_000, () => endOf(client.increment("k")));
     const { length } = ends.filter((end) => end === "ok");
-    assert(length > 2_400, `${length} have succeeded`);
+    assert(length > 2_700, `${length} have succeeded`);
   }));
 
 Deno.test("a peak does not stop a cluster that has just reported headroom, because its disks stalled", () =>
