@@ -3,8 +3,9 @@ import type { TransactionHost } from "./transaction.ts";
 
 /**
  * How many keys of one transaction are in flight at most. This limits the load that it puts on the nodes at one time.
+ * Further keys start together once half of these have ended, so that they share packets and syncs.
  */
-const KEYS_IN_FLIGHT = 128;
+const KEYS_IN_FLIGHT = 256;
 
 /**
  * Runs `task` for all items concurrently. Returns null when all tasks have returned null. If one returns something
@@ -18,25 +19,26 @@ export function* forEachKey<Item, Stop>(
   limit?: { readonly at: number; onReached(inFlight: readonly Item[]): Stop },
 ): Procedure<Stop | null> {
   let stop: Stop | null = null;
-  let next = 0;
-  let left = items.length;
+  let [started, ended] = [0, 0];
   const inFlight = new Set<Item>();
   let wake = () => {};
-  function* work(): Procedure<void> {
-    while (stop === null && next < items.length) {
-      const at = next++;
-      inFlight.add(items[at]!);
-      const result = yield* task(items[at]!, at);
-      inFlight.delete(items[at]!);
-      stop ??= result;
-      left--;
-    }
-    if (stop !== null || left === 0) wake();
+  function* run(at: number): Procedure<void> {
+    if (stop !== null) return;
+    inFlight.add(items[at]!);
+    const result = yield* task(items[at]!, at);
+    inFlight.delete(items[at]!);
+    stop ??= result;
+    ended++;
+    if (stop !== null || ended === items.length) wake();
+    else if (started - ended <= KEYS_IN_FLIGHT / 2) startWave();
   }
-  for (let workers = Math.min(KEYS_IN_FLIGHT, items.length); workers > 0; workers--) host.spawn(work());
-  while (stop === null && left > 0) {
+  function startWave(): void {
+    while (started < Math.min(items.length, ended + KEYS_IN_FLIGHT)) host.spawn(run(started++));
+  }
+  startWave();
+  while (stop === null && ended < items.length) {
     const isWoken = yield* host.wait((resume) => wake = resume, limit?.at ?? Infinity);
-    if (!isWoken && left > 0) stop ??= limit!.onReached([...inFlight]);
+    if (!isWoken && ended < items.length) stop ??= limit!.onReached([...inFlight]);
   }
   return stop;
 }
