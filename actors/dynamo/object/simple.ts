@@ -87,7 +87,7 @@ function isFramed(record: EncodedObject): boolean {
   return record[0] === VERSION && count === 0 && at === record.length;
 }
 
-/** Returns the counter that `record` has for the writer whose id is at the offset `idAt` of `other`; 0 if it has none. */
+/** Returns the counter of `record` for the writer whose id is at the offset `idAt` of `other`; 0 if it has none. */
 function counterFor(record: EncodedObject, other: Uint8Array, idAt: number): number {
   for (let entry = VECTOR_AT, end = vectorEndOf(record); entry < end; entry += VECTOR_ENTRY_BYTES) {
     if (isSameId(record, entry, other, idAt)) return u64At(record, entry + ID_BYTES);

@@ -102,7 +102,7 @@ function onlySiblingAt(record: EncodedObject): number {
   return u32At(record, countAt) === 1 ? countAt + 4 : -1;
 }
 
-/** Returns the position of the intent if the object has one version and then one intent, as after a prepare; else -1. */
+/** Returns the position of the intent if it follows the object's only version, as after a prepare; otherwise -1. */
 function usualIntentAt(record: EncodedObject): number {
   const countAt = vectorEndOf(record);
   if (u32At(record, countAt) !== 2 || hasIntentAt(record, countAt + 4)) return -1;
