@@ -142,12 +142,7 @@ for (const command of [RUN, SERVE]) {
   });
 }
 
-for (
-  const command of [
-    RUN.replace("-A", "-A --no-lock --watch=. --watch-exclude=data"),
-    SERVE.replace("-A", "-A --watch"),
-  ]
-) {
+for (const command of [RUN, SERVE].map((plain) => plain.replace("-A", "-A --watch"))) {
   Deno.test(`under deno ${command}, the node restarts after an edit, and keeps its data`, async () => {
     await using project = new Project();
     const app = await project.start(DB, command);
@@ -156,7 +151,8 @@ for (
     await app.said(/edited/);
     assertEquals(await until("the restarted application", () => project.visit()), 2);
     await stop(app, "SIGINT");
-    assertEquals(app.err.filter((line) => line.includes("/data")), [], "the node's files cause no restart");
+    const restarts = app.err.filter((line) => line.includes("Restarting"));
+    assertEquals(restarts.length, 1, "the node's files cause no restart");
     assertEquals(logOf(app), []);
   });
 }
