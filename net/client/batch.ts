@@ -2,11 +2,8 @@
  * Runs the calls of `getMany`, `setMany` and `deleteMany`: one ordinary call for each key, a limited number at a time.
  *
  * All calls join the queues of their keys at once. So they stay in order, relative to each other and to the client's
- * other calls. A call begins when no earlier call blocks its key and the batch is below its concurrency limits, and its
- * timeout counts only from then.
- *
- * Calls begin in waves. A member then gets its keys of a wave in one packet, and they share its packets to the replicas
- * and its syncs. If each answer began the next call, the waves would soon break up into a few keys each.
+ * other calls. A call begins when no earlier call blocks its key and the batch is below its concurrency limits
+ * (`storage/util/waves.ts`), and its timeout counts only from then.
  */
 
 import { validateTimeout } from "../../actors/kv/validate.ts";
@@ -18,13 +15,12 @@ import {
 import { Queue } from "../../actors/runtime/queue.ts";
 import type { Clock } from "../../storage/env/environment.ts";
 import type { AccessKind, KeyQueue } from "../../storage/util/key_queue.ts";
+import { Waves } from "../../storage/util/waves.ts";
 import type { CallOptions } from "./client_options.ts";
 import { abortedBy, type ClientFailure, type Outcome } from "./errors.ts";
 import { onAbort } from "./on_abort.ts";
 import { timeoutOf } from "./request_builder.ts";
 
-/** A batch has at most this many calls in flight. Further calls wait until half of them have ended. */
-const MAX_CALLS = 256;
 /** A batch starts no further call while the values in flight total at least this many bytes. */
 const MAX_BYTES = 8 * 1024 * 1024;
 /**
@@ -65,10 +61,11 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
     let readBytes = kind === "read" ? FIRST_READ_BYTES : 0;
     let servedAt: number | null = null;
 
-    const hasRoom = () => running < MAX_CALLS && runningBytes + running * readBytes < MAX_BYTES;
+    const waves = new Waves();
+    const hasRoom = () => runningBytes + running * readBytes < MAX_BYTES;
     const advance = () => {
-      const isWaveDue = running <= MAX_CALLS / 2;
-      while (isWaveDue && ready.length > 0 && hasRoom()) {
+      const maxCalls = waves.limitAt(running);
+      while (running < maxCalls && ready.length > 0 && hasRoom()) {
         const at = ready.take()!;
         if (unsent.delete(at)) send(at).catch(reject);
       }
@@ -80,8 +77,10 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
       const sizeBytes = calls[at]!.value?.length ?? 0;
       running++;
       runningBytes += sizeBytes;
-      servedAt ??= clock.now();
-      const outcome = await run(calls[at]!, clock.now() + timeoutMs);
+      const sentAt = clock.now();
+      servedAt ??= sentAt;
+      const outcome = await run(calls[at]!, sentAt + timeoutMs);
+      waves.onEnd(clock.now() - sentAt);
       outcomes[at] = outcome;
       running--;
       runningBytes -= sizeBytes;

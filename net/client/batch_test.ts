@@ -31,5 +31,5 @@ Deno.test("a batch sends its calls in waves, although they end one by one", asyn
     waves.push(0);
     return { ok: true, context: new Uint8Array() };
   });
-  assertEquals(waves.filter((count) => count > 0), [256, 128, 128, 88]);
+  assertEquals(waves.filter((count) => count > 0), [128, ...new Array(127).fill(1), 129, 128, 88]);
 });
