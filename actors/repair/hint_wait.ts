@@ -30,29 +30,36 @@ interface Wait {
   readonly progressAt: number;
 }
 
+/** The numbers of hints and missed keys that the members in `asked` reported, by the node that they are for. */
+interface Census {
+  readonly asked: readonly NodeId[];
+  readonly hints: readonly { node: NodeId; count: number }[];
+}
+
 export class HintWait {
   /** The current wait of each comparison. Any object may identify a comparison, provided that every round reuses it. */
   readonly #waits = new WeakMap<object, Wait>();
-  readonly #listHints: () => Promise<readonly { node: NodeId; count: number }[]>;
+  readonly #takeCensus: () => Promise<Census>;
 
   constructor(readonly options: HintWaitOptions, readonly context: Pick<NodeContext, "ref" | "environment">) {
-    this.#listHints = cached(context.environment.clock, FRESH_MS, async () => {
-      const members = options.ring().members.filter(({ id }) => options.peers.answers(id));
+    this.#takeCensus = cached(context.environment.clock, FRESH_MS, async () => {
+      const asked = options.ring().members.map(({ id }) => id).filter((id) => options.peers.answers(id));
       const answers = await Promise.all(
-        members.map(({ id }) =>
+        asked.map((id) =>
           context.ref({ node: id, actor: "hint_store" }).ask("countHints", {}, ASK).catch(ifExpected(null))
         ),
       );
-      return answers.flatMap((answer) => [...answer?.targets ?? [], ...answer?.missedKeys ?? []]);
+      const hints = answers.flatMap((answer) => [...answer?.targets ?? [], ...answer?.missedKeys ?? []]);
+      return { asked, hints };
     });
   }
 
   /** Whether an exchange with `owner` should wait, because keys for that owner or for this node are on their way. */
   async mustWait(comparison: object, owner: NodeId): Promise<boolean> {
-    const hints = (await this.#listHints()).filter(({ node }) =>
-      node === owner || node === this.options.node
-    );
-    const count = hints.reduce((sum, { count }) => sum + count, 0);
+    const { asked, hints } = await this.#takeCensus();
+    const underWay = hints.filter(({ node }) => node === owner || node === this.options.node);
+    // Just after a partition heals, the owner still counts as silent, and nothing is known about its hints.
+    const count = asked.includes(owner) ? underWay.reduce((sum, { count }) => sum + count, 0) : Infinity;
     if (count === 0) return false;
     const now = this.context.environment.clock.now();
     let wait = this.#waits.get(comparison) ?? { count, progressAt: now };

@@ -8,7 +8,7 @@ const [SELF, OWNER, HOLDER] = OWNERS;
 const ROUND_MS = 2_000;
 
 /** `countAt` gives the number of hints that `HOLDER` has for `target`, by the time since the test began. */
-function begin(target: NodeId, countAt: (nowMs: number) => number, field = "targets") {
+function begin(target: NodeId, countAt: (nowMs: number) => number, field = "targets", healedAtMs = 0) {
   let nowMs = 0;
   const context = {
     environment: { clock: { now: () => nowMs } },
@@ -17,7 +17,8 @@ function begin(target: NodeId, countAt: (nowMs: number) => number, field = "targ
         Promise.resolve({ [field]: node === HOLDER ? [{ node: target, count: countAt(nowMs) }] : [] }),
     }),
   } as unknown as NodeContext;
-  const wait = new HintWait({ node: SELF, ring: () => RING, peers: { answers: () => true } }, context);
+  const peers = { answers: (id: NodeId) => id === SELF || nowMs >= healedAtMs };
+  const wait = new HintWait({ node: SELF, ring: () => RING, peers }, context);
   const comparison = {};
   return {
     end: () => wait.end(comparison),
@@ -53,4 +54,10 @@ Deno.test("hint wait: stuck hints delay the exchanges once, and again only after
   assertEquals([await measureWaitMs(), await measureWaitMs()], [STALLED_MS, 0]);
   end();
   assertEquals(await measureWaitMs(), STALLED_MS);
+});
+
+Deno.test("hint wait: while the other owner counts as silent, anti-entropy waits to learn of its hints, but not forever", async () => {
+  const countAt = (nowMs: number) => Math.max(0, 30_000 - nowMs);
+  assertEquals(await begin(SELF, countAt, "targets", ROUND_MS).measureWaitMs(), 30_000);
+  assertEquals(await begin(SELF, countAt, "targets", Infinity).measureWaitMs(), STALLED_MS);
 });
