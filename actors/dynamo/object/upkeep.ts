@@ -103,7 +103,7 @@ function onlySiblingAt(record: EncodedObject): number {
 }
 
 /** Returns the position of the intent if it follows the object's only version, as after a prepare; otherwise -1. */
-function usualIntentAt(record: EncodedObject): number {
+export function usualIntentAt(record: EncodedObject): number {
   const countAt = vectorEndOf(record);
   if (u32At(record, countAt) !== 2 || hasIntentAt(record, countAt + 4)) return -1;
   const at = siblingEndAt(record, countAt + 4);

@@ -5,6 +5,7 @@ import * as unseenModule from "../../../actors/dynamo/atomic/unseen.ts";
 import { LeaderWrite } from "../../../actors/coordinator/atomic/leader_operations.ts";
 import * as intentModule from "../../../actors/dynamo/object/intent.ts";
 import * as pruningModule from "../../../actors/dynamo/object/pruning.ts";
+import * as upkeepModule from "../../../actors/dynamo/object/upkeep.ts";
 import { DenamoError } from "../../../net/client/errors.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { stopAntiEntropy } from "../../../net/test_cluster/instruments/stop_anti_entropy.ts";
@@ -137,6 +138,7 @@ Deno.test("neither the collector nor the expirer removes the intent of a running
 testWithSubstitutes("planted bug is caught: the collector drops an intent", async () => {
   const hasIntent = ({ siblings }: Parameters<typeof pruningModule.hasLongHistory>[0]) =>
     siblings.some(({ intent }) => intent);
+  substitute(upkeepModule, () => ({ usualIntentAt: () => -1 }));
   substitute(pruningModule, (original) => ({
     hasLongHistory: (object, minEntries) => hasIntent(object) || original.hasLongHistory(object, minEntries),
     withoutLosers: (siblings) => original.withoutLosers(siblings.filter(({ intent }) => !intent)),

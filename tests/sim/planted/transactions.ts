@@ -18,6 +18,7 @@ import { decodeObject } from "../../../actors/dynamo/object/codec.ts";
 import * as conflictsModule from "../../../actors/dynamo/object/conflicts.ts";
 import * as intentModule from "../../../actors/dynamo/object/intent.ts";
 import * as pruningModule from "../../../actors/dynamo/object/pruning.ts";
+import * as upkeepModule from "../../../actors/dynamo/object/upkeep.ts";
 import * as attemptModule from "../../../actors/dynamo/transaction/attempt.ts";
 import { CoordinatorRun } from "../../../actors/dynamo/transaction/coordinator_run.ts";
 import * as endingModule from "../../../actors/dynamo/transaction/ending.ts";
@@ -225,6 +226,11 @@ function readPastIntents(): void {
   }));
 }
 
+/** Turns off the shortcut that reads an intent from its bytes, so that a bug in the rules for objects takes effect. */
+function decodeIntentsForUpkeep(): void {
+  substitute(upkeepModule, () => ({ usualIntentAt: () => -1 }));
+}
+
 /** The bugs in transactions that a simulated history exposes. `tests/models/` plants those that need a precise race. */
 export const TRANSACTION_BUGS: readonly Bug[] = [
   {
@@ -351,21 +357,25 @@ export const TRANSACTION_BUGS: readonly Bug[] = [
     breaks: "a key that a committed transaction creates is lost",
     plan: ORPHANS,
     arrange: SLOW_FINISHES,
-    plant: () =>
+    plant: () => {
       substitute(pruningModule, () => ({
         isDeleted: ({ siblings }) =>
           siblings.every(({ tombstone, intent }) => tombstone || intent !== undefined),
-      })),
+      }));
+      decodeIntentsForUpkeep();
+    },
   },
   {
     name: "the expirer overlooks an intent",
     breaks: "a key whose coordinator has died stays held until somebody reads it",
     plan: ORPHANS,
     arrange: SLOW_FINISHES,
-    plant: () =>
+    plant: () => {
       substitute(conflictsModule, ({ expiresAt }) => ({
         expiresAt: (object) => intentModule.findIntent(object.siblings) ? Infinity : expiresAt(object),
-      })),
+      }));
+      decodeIntentsForUpkeep();
+    },
   },
   {
     name: "a computed prepare ignores what was read",
