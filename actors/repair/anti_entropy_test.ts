@@ -76,7 +76,7 @@ async function begin(ring = PAIRS) {
   const actor = antiEntropy({
     node: A,
     ring: () => world.ring,
-    peers: { answers: () => false, isThrottled: () => false }, // so that no member is asked for its hints
+    peers: { answers: (node) => node !== A, isThrottled: () => false }, // node a has no hint store to ask
     missedKeys: new MissedKeys(0),
     addresses: { of: ({ address }) => address },
     budget: {
@@ -97,7 +97,8 @@ async function begin(ring = PAIRS) {
     },
   }));
   const { system, clock, lines } = await stage(oneForOne(store, actor), A);
-  playOthers(system, ({ to: { node }, body }) => {
+  playOthers(system, ({ to: { node, actor }, body }) => {
+    if (actor === "hint_store") return { targets: [], missedKeys: [] };
     const question = body as Question;
     done.push(`ask ${nameOf(node)} of ${question.partitions.length}`);
     return world.silent.includes(node) ? NO_DIGESTS : digests(question, true);
