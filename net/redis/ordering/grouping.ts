@@ -5,6 +5,9 @@
  * definitely, its commands wait again. Those of the key that caused the failure then run alone. If no key
  * did, the next groups are smaller. Only a commit that is in doubt fails all commands of the group.
  *
+ * A group that was too slow has written its intents in vain, and must still remove them. On a slow disk, that backlog
+ * can outlast the timeout of the next command. So each of its commands gets a spare try.
+ *
  * A group holds its keys several times as long as a single command does. So groups of many connections on one hot key
  * would be slower than their single commands, which the key's leader can batch. The port therefore remembers the keys
  * at which groups have met other calls, and keeps them out of small groups for a while.
@@ -52,6 +55,8 @@ export interface GroupMember {
   readonly sizeBytes: number;
   /** Whether the command's key has made a group fail. */
   isAlone: boolean;
+  /** See `SharedCall.hasSpareTry`. */
+  hasSpareTry: boolean;
 }
 
 export class Grouping {
@@ -159,6 +164,8 @@ export class Grouping {
     } catch (error) {
       if (!(error instanceof RequestFailed) || !error.failure.definite) throw error;
       if (!hasCulprit) this.#limit(SHRINK * calls.length);
+      const wasTooSlow = error.failure.code === "overloaded" || error.failure.code === "timeout";
+      for (const member of members) member.hasSpareTry ||= wasTooSlow;
       return [];
     }
   }

@@ -183,6 +183,7 @@ export class PipelineScheduler {
       position: ++run.length,
       answer,
       isAlone: false,
+      hasSpareTry: false,
       keyCount: 0,
       beganAt: 0,
       state: "waiting",

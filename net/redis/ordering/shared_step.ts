@@ -38,6 +38,8 @@ export interface SharedCall {
   answer(reply: RedisReply): void;
   /** May be called before the reply, once later commands cannot overtake this one. See `KvChange.onApplied`. */
   readonly onApplied?: (() => void) | undefined;
+  /** Whether the command runs again after one rejection as `overloaded`, which its own failed group may have caused. */
+  hasSpareTry?: boolean;
 }
 
 /** A client whose commands are paused while it has too many unread replies. */
@@ -64,8 +66,13 @@ export async function runTogether(client: ReadingClient, calls: readonly SharedC
       if (replies !== null) part.length = replies.length;
       part.forEach(({ answer }, index) => answer(replies?.[index] ?? null));
     } catch (error) {
-      // Do not retry after `overloaded`: the leader has usually already retried for as long as a command may wait.
-      if (!(error instanceof RequestFailed) || isOverloaded(error.failure)) throw error;
+      if (!(error instanceof RequestFailed)) throw error;
+      if (isOverloaded(error.failure)) {
+        // The leader has usually already retried for as long as a command may wait.
+        if (!part[0]!.hasSpareTry || client.isClosed) throw error;
+        part[0]!.hasSpareTry = false;
+        continue;
+      }
       if (part.length > 1 && error.failure.definite) {
         maxCalls = TOO_LONG.includes(error.failure.code) ? Math.ceil(part.length / PARTS) : 1;
         continue;

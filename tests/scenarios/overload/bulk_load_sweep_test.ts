@@ -82,6 +82,14 @@ for (const engine of ["lsm", "bitcask", "memory"] as const) {
   }
 }
 
+for (const seed of IS_DAY ? [] : [1, 408815034]) {
+  // deno-fmt-ignore
+  KNOWN_CASES[`the backlog of groups that were too slow fails no SET (seed ${seed})`] = {
+    seed, nodes: 5, engine: "lsm", port: "redis", valueBytes: 169,
+    memtableBytes: 28_072, diskBytesPerS: 369_368, fastNodes: 0, loaders: 9, depth: 32,
+  };
+}
+
 for (const [title, bulkCase] of Object.entries(KNOWN_CASES)) {
   Deno.test(`bulk load: ${title}`, async () => {
     const { refused } = await playCase(bulkCase);
