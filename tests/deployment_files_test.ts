@@ -139,10 +139,10 @@ Deno.test("each pod of the StatefulSet starts a node that the others and its pro
     check(node, volumeMounts![0]!.mountPath);
     assertEquals([node.resp?.host, node.resp?.plaintext], ["0.0.0.0", true]);
     assertEquals(node.resp!.port, redis.spec!.ports![0]!.port);
-    assertEquals([node.advertise, serviceName], [
-      `${pod}.${service.metadata!.name}:3001`,
-      service.metadata!.name,
-    ]);
+    assertEquals(
+      [node.advertise, serviceName],
+      [`${pod}.${service.metadata!.name}:3001`, service.metadata!.name],
+    );
     for (const { path, port } of [readinessProbe!.httpGet!, livenessProbe!.httpGet!]) {
       assertEquals(node.http, { host: "0.0.0.0", port: Number(port) });
       assert(SETTINGS["http.port"].help.includes(path!), `there is ${path}`);
@@ -162,11 +162,10 @@ Deno.test("the pods meet the Pod Security Standard `restricted`, as the user of 
   const [, , set] = parseAll(read("conf/kubernetes.yaml")) as [Service, unknown, StatefulSet];
   const { securityContext: pod, containers } = set.spec!.template.spec!;
   const user = Number(/^USER (\d+)$/m.exec(IMAGE)![1]);
-  assertEquals([pod!.runAsNonRoot, pod!.runAsUser, pod!.seccompProfile?.type], [
-    true,
-    user,
-    "RuntimeDefault",
-  ]);
+  assertEquals(
+    [pod!.runAsNonRoot, pod!.runAsUser, pod!.seccompProfile?.type],
+    [true, user, "RuntimeDefault"],
+  );
   for (const { securityContext: own } of containers) {
     assertEquals([own?.allowPrivilegeEscalation, own?.capabilities], [false, { drop: ["ALL"] }]);
   }

@@ -277,10 +277,10 @@ Deno.test("users: each role has all rights of the weaker roles, and a user can b
   assertEquals(ROLES.map((needed) => mayDo(user("write"), needed, key)), [true, true, false]);
   assertEquals(ROLES.map((needed) => mayDo(user("admin"), needed)), [true, true, true]);
   assertEquals(mayDo(user(null), "read", key), false);
-  assertEquals([mayDo(user("read", "a", "cart:"), "read", key), mayDo(user("read", "carts"), "read", key)], [
-    true,
-    false,
-  ]);
+  assertEquals(
+    [mayDo(user("read", "a", "cart:"), "read", key), mayDo(user("read", "carts"), "read", key)],
+    [true, false],
+  );
   assertEquals(mayDo(user("admin", "cart:"), "admin"), false);
   assertEquals(mayDo(user("read", "cart:77"), "read", key), false);
 });
@@ -321,10 +321,12 @@ const NEW_PASSWORD = { rights: null, password: "new" };
 
 Deno.test("users: after a start, a stall or a join, the first login has the change that the member missed", async () => {
   for (
-    const [missed, role] of [[GONE, undefined], [NEW_PASSWORD, undefined], [LOWERED, "read"], [
-      ANN,
-      "write",
-    ]] as const
+    const [missed, role] of [
+      [GONE, undefined],
+      [NEW_PASSWORD, undefined],
+      [LOWERED, "read"],
+      [ANN, "write"],
+    ] as const
   ) {
     for (const absence of ["start", "stall", "join"]) {
       const { change, clock, cut, logInAtPort, seen, start, stop } = await begin();

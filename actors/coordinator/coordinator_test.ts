@@ -908,11 +908,10 @@ Deno.test("coordinator: a read that meets a late copy waits one hedge for an equ
     await get({ isLinearizable: true });
     await read(SELF, late);
     await read(B, timely);
-    assertEquals([outcomes, (await said()).map((what) => what.split(" ")[0])], [[], [
-      "read",
-      "read",
-      "read",
-    ]]);
+    assertEquals(
+      [outcomes, (await said()).map((what) => what.split(" ")[0])],
+      [[], ["read", "read", "read"]],
+    );
     if (third === null) await clock.advance(2 * MIN_HEDGE_MS);
     else await read(C, third);
     const claims = (await said()).filter((what) => what.startsWith("claimTerm"));

@@ -51,11 +51,12 @@ Deno.test("admission limit: the headroom grows while ticks are on time, and halv
 
 Deno.test("admission limit: beside a throttled store it grows unless ticks are 100 ms late, and otherwise unless 10 ms", () => {
   for (
-    const [isThrottled, lateMs, grows] of [[false, 9, true], [false, 10, false], [true, 99, true], [
-      true,
-      100,
-      false,
-    ]] as const
+    const [isThrottled, lateMs, grows] of [
+      [false, 9, true],
+      [false, 10, false],
+      [true, 99, true],
+      [true, 100, false],
+    ] as const
   ) {
     const limit = new AdmissionLimit(() => 0, Infinity, () => lateMs, () => isThrottled);
     for (let now = 0; now < 500; now += 50) {

@@ -130,12 +130,15 @@ Deno.test("a context is sealed for the client and opened for the coordinator; re
   kv.submit(null, { ...PUT, crc32c: 1 }, { answer() {} });
   kv.drain();
   await kv.ask(null, PUT);
-  assertEquals([sent.length, metrics.writes], [2, {
-    ok: 1,
-    "bad-context": 1,
-    "bad-request": 1,
-    stopping: 1,
-  }]);
+  assertEquals(
+    [sent.length, metrics.writes],
+    [2, {
+      ok: 1,
+      "bad-context": 1,
+      "bad-request": 1,
+      stopping: 1,
+    }],
+  );
 });
 
 const GET = { kind: "get", key: KEY } as const;
@@ -163,10 +166,10 @@ Deno.test("reads that share an outcome each keep their own deadline", async () =
   assertEquals(seen.splice(0), ["timeout"]);
   kv.onAnswer(sent[0]!.correlationId, FOUND);
   await clock.advance(400);
-  assertEquals([seen.splice(0), sent.map(({ deadline }) => deadline - start)], [["ok", "timeout"], [
-    5_000,
-    3_000,
-  ]]);
+  assertEquals(
+    [seen.splice(0), sent.map(({ deadline }) => deadline - start)],
+    [["ok", "timeout"], [5_000, 3_000]],
+  );
   kv.onAnswer(sent[1]!.correlationId, FOUND);
   assertEquals([seen, metrics.reads], [["ok", "ok"], { ok: 3, timeout: 2 }]);
 });

@@ -133,10 +133,11 @@ Deno.test("node journal: concurrent updates of the restart counter all take effe
   const world = simulatedWorld(1);
   const node = await open(world);
   const [a, b] = ["e".repeat(16), "f".repeat(16)];
-  const starts = [{ startNumber: 7, bootId: a }, { startNumber: 3, bootId: b }, {
-    startNumber: 3,
-    bootId: b,
-  }];
+  const starts = [
+    { startNumber: 7, bootId: a },
+    { startNumber: 3, bootId: b },
+    { startNumber: 3, bootId: b },
+  ];
   await world.settle(Promise.all(starts.map((start) => node.outlive(start))));
   assertEquals([node.startNumber, node.pastBootIds], [8, [b, a]]);
   world.crash();

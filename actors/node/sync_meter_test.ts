@@ -63,11 +63,12 @@ Deno.test("sync meter: a prefetch that hangs makes the disk slow, and a long que
 
 Deno.test("sync meter: three slow prefetches in a row make the disk slow, but not if they overlap", async () => {
   for (
-    const [readMs, rounds, isSlow] of [[250, 9, false], [350, 2, false], [350, 3, true], [
-      900,
-      3,
-      true,
-    ]] as const
+    const [readMs, rounds, isSlow] of [
+      [250, 9, false],
+      [350, 2, false],
+      [350, 3, true],
+      [900, 3, true],
+    ] as const
   ) {
     const world = new Simulation({ seed: 1 });
     const meter = new SyncMeter(world.environment("node"), "lock");

@@ -95,9 +95,7 @@ Deno.test("expiry: a key follows its changed time to live, and a dropped partiti
   stage.put(1, 1_000);
   stage.put(2, 9_000);
   stage.put(3, Infinity);
-  assertEquals([stage.dueAt(1_000), stage.dueAt(8_999), stage.dueAt(9_000)], [[1], [], [
-    2,
-  ]]);
+  assertEquals([stage.dueAt(1_000), stage.dueAt(8_999), stage.dueAt(9_000)], [[1], [], [2]]);
   stage.index.forget(PARTITION);
   assertEquals(stage.dueAt(900_000), []);
 });

@@ -379,11 +379,10 @@ Deno.test("hint store: when a new write is merged into an older hint, the hint k
   const { heard, keep, createVersion, page, stop } = await begin({ gcRounds: collection({ known }) });
   keep(objectOf(1, 1), 5);
   createVersion("01".repeat(16));
-  assertEquals([(await page()).map(({ gcRound }) => gcRound), heard], [[5], [
-    "ok",
-    "created, as old as 5",
-    "ok",
-  ]]);
+  assertEquals(
+    [(await page()).map(({ gcRound }) => gcRound), heard],
+    [[5], ["ok", "created, as old as 5", "ok"]],
+  );
   await stop();
 });
 

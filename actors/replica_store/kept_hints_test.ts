@@ -68,10 +68,10 @@ Deno.test("kept hints: a delivered hint is deleted only if it has not changed si
   await engine.write([{ partition: 0, key: keyOf(2), record: Uint8Array.of(0) }]);
   assertEquals(await hints.discard(TARGET, page.hints.slice(0, 3)), 1);
   const left = await hints.page(TARGET, null);
-  assertEquals(left.hints.map(({ key, object }) => [key, object]), [[keyOf(1), keyOf(900)], [
-    keyOf(3),
-    keyOf(3),
-  ]]);
+  assertEquals(left.hints.map(({ key, object }) => [key, object]), [
+    [keyOf(1), keyOf(900)],
+    [keyOf(3), keyOf(3)],
+  ]);
   await hints.count();
   assertEquals(hints.usage?.count, 2);
 });

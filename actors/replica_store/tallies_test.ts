@@ -34,9 +34,11 @@ class Store extends CountedRecords {
   /** @param isHurried whether the request's time is up after its first step */
   run(isHurried = false): CountingRun {
     let now = 0;
-    return new CountingRun(this.index.tallies, { mayList: () => true }, {
-      now: () => isHurried ? now += 1_000 : 0,
-    });
+    return new CountingRun(
+      this.index.tallies,
+      { mayList: () => true },
+      { now: () => isHurried ? now += 1_000 : 0 },
+    );
   }
 
   /** Returns null if the store cannot tell. */

@@ -87,9 +87,12 @@ async function begin(options: StageOptions = {}) {
 Deno.test("terms: a replica names its highest term to atomic calls only, and refuses nothing because of it", async () => {
   const { send, readTerm, read, write, answers, heard, stop } = await begin();
   const [earlier, later] = [rival(1), rival(2)];
-  assertEquals([await readTerm(), await send(KEY, objectOf("v"))], [NO_TERM, [
-    `1 wrote ok, term ${NO_TERM}`,
-  ]]);
+  assertEquals(
+    [await readTerm(), await send(KEY, objectOf("v"))],
+    [NO_TERM, [
+      `1 wrote ok, term ${NO_TERM}`,
+    ]],
+  );
   for (const [key, object] of [[TERM_KEY, later.record], [TERM_KEY, earlier.record], [KEY, objectOf("v")]]) {
     assertEquals(await send(key!, object!), [`1 wrote ok, term ${later.term}`]);
   }

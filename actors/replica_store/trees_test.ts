@@ -119,10 +119,13 @@ Deno.test("trees: a hash tree that is updated with every write equals a tree tha
 Deno.test("trees: the hash trees of small partitions do not wait until the tree of a large one is built", async () => {
   const { trees, told } = treesOver(await engineOf({ [LEFT]: keysOf(300), [KEPT]: keysOf(1) }));
   const isKnown = () => [LEFT, KEPT].map((partition) => trees.root(partition) !== null);
-  assertEquals([trees.rebuildSlice(), trees.rebuildSlice(), isKnown()], ["more", "more", [
-    false,
-    true,
-  ]]);
+  assertEquals(
+    [trees.rebuildSlice(), trees.rebuildSlice(), isKnown()],
+    ["more", "more", [
+      false,
+      true,
+    ]],
+  );
   assertEquals([trees.rebuildSlice(), isKnown()], ["done", [true, true]]);
   assertEquals([told.wakes, treesOver(await engineOf({})).told.wakes], [1, 0]);
 });

@@ -154,12 +154,11 @@ export class VersionCreator {
     }
     dots.issued++;
     const { object, dot, record } = created;
-    const refusal = storage.write(body, { object, record, before: local }, {
-      correlationId,
-      from: node,
-      span,
-      isUrgent,
-    });
+    const refusal = storage.write(
+      body,
+      { object, record, before: local },
+      { correlationId, from: node, span, isUrgent },
+    );
     if (refusal !== null) {
       const isFull = refusal === "unavailable" && this.options.space?.refusal;
       return this.#refuse(body, refusal, isFull ? "the disk is full" : "the local store is rejecting writes");

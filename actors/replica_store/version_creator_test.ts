@@ -36,10 +36,10 @@ Deno.test("version creator: a replica must first fetch the writes that it lacks 
   const clusterId = "ef".repeat(16);
   const seen = encodeContext({ vector: [DOT] }, KEY, clusterId);
   const own = encodeContext({ vector: [], own: DOT }, KEY, clusterId); // only the client's own last write
-  assertEquals([await createVersion(seen), await createVersion(own)], [
-    "1 created behind",
-    "2 created behind",
-  ]);
+  assertEquals(
+    [await createVersion(seen), await createVersion(own)],
+    ["1 created behind", "2 created behind"],
+  );
   assertEquals(await createVersion(own, true), "3 created ok");
   await stage.write(objectOf("v"), 100);
   assertEquals([await createVersion(own), await createVersion(seen)], ["4 created ok", "5 created ok"]);

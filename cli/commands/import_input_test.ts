@@ -86,9 +86,12 @@ for (const [what, [invalid, says]] of Object.entries(INVALID_LINES)) {
   Deno.test(`import names a line with ${what}, and writes nothing from a file, or nothing after it from a pipe`, async () => {
     const text = GOOD + invalid() + LAST;
     const [file, pipe] = [await importing(text, "keys"), await importing(text, "-")];
-    assertEquals([file.code, [...file.store.keys()], pipe.code, [...pipe.store.keys()]], [1, [], 1, [
-      "good",
-    ]]);
+    assertEquals(
+      [file.code, [...file.store.keys()], pipe.code, [...pipe.store.keys()]],
+      [1, [], 1, [
+        "good",
+      ]],
+    );
     assertMatch(file.stderr, /: line 2: .*; nothing was imported\n$/);
     assertMatch(pipe.stderr, /: line 2: .*; to resume, add --skip 1\n$/);
     assert(file.stderr.includes(says) && !file.stderr.includes("line 1"), file.stderr);

@@ -109,10 +109,10 @@ Deno.test("keys, values and expiry times from every port are equal after an expo
     });
     for (const [at, { port, value, expiresMs }] of entries.entries()) {
       const found = before[at]!;
-      assertEquals([found.values, found.inRedis], [[value.toHex()], [
-        value.length,
-        found.expiresMs[0] ?? -1,
-      ]]);
+      assertEquals(
+        [found.values, found.inRedis],
+        [[value.toHex()], [value.length, found.expiresMs[0] ?? -1]],
+      );
       if (expiresMs === null) assertEquals(found.expiresMs, [null]);
       else if (port === "http") assert(found.expiresMs[0] !== null);
       else assertEquals(found.expiresMs, [storable(expiresMs)]);

@@ -208,10 +208,10 @@ withDirectory("a directory is refused if it is in use or has no node data", asyn
   for (const command of commands) {
     for (const none of [`${scratch}/none`, scratch]) {
       const { code, stderr } = await denamo(`storage ${command}`, none);
-      assertEquals([code, stderr], [
-        2,
-        `denamo storage ${command}: ${none} is not the data directory of a node\n`,
-      ]);
+      assertEquals(
+        [code, stderr],
+        [2, `denamo storage ${command}: ${none} is not the data directory of a node\n`],
+      );
     }
   }
 });
@@ -294,10 +294,12 @@ withDirectory("compact reports that a store is damaged, and does not repair it",
   assertEquals(code, 1);
   // The damage is found when the store is opened, or only when the file is rewritten.
   if (stderr === "") assert(JSON.parse(stdout).damage.length > 0);
-  else {assertMatch(
+  else {
+    assertMatch(
       stderr,
       new RegExp(`^denamo storage compact: (cannot compact )?${RegExp.escape(file)}\\b`),
-    );}
+    );
+  }
   assertEquals((await denamo("storage verify", path)).code, 1);
   assertEquals(contents(`${path}/node`), before);
 });

@@ -184,10 +184,14 @@ Deno.test("config: invalid zones, cluster names, weights and addresses are refus
     ["zone", ["a", "é".repeat(128), "a b"], ["", "é".repeat(128) + "x", "a\nb", "a\x00", "\x9b", "\ud800"]],
     ["cluster", ["a".repeat(256)], ["a".repeat(257), "\t", ""]],
     ["weight", [0.001, 1, 2.5, 1000], [0, 0.0009, 1000.5, 1001, -1, "x"]],
-    ["advertise", ["db1:3001", "10.0.0.1:1", "[::1]:3001", "0.example:1"], [
-      ...["0.0.0.0:3001", "0:3001", "*:3001", "[::]:3001", "[0:0::0]:3001", "[::ffff:0.0.0.0]:3001"],
-      ...["db1", `${"a".repeat(300)}:1`],
-    ]],
+    [
+      "advertise",
+      ["db1:3001", "10.0.0.1:1", "[::1]:3001", "0.example:1"],
+      [...["0.0.0.0:3001", "0:3001", "*:3001", "[::]:3001", "[0:0::0]:3001", "[::ffff:0.0.0.0]:3001"], ...[
+        "db1",
+        `${"a".repeat(300)}:1`,
+      ]],
+    ],
   ];
   const member = { id: "0".repeat(32), address: "a:1", zone: "z", weight: 1 };
   for (const [path, good, bad] of cases) {

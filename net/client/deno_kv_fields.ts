@@ -24,12 +24,17 @@ export const COMMIT_ADVICE: Advice = new Map([
 
 /** Makes the instances of a base class throw a `TypeError` when one of these fields is read. */
 export function refuseDenoKvFields(prototype: object, fields: Advice): void {
-  const guard = new Proxy({}, {
-    get(target: object, name: string | symbol, receiver: unknown): unknown {
-      const advice = fields.get(name);
-      if (advice !== undefined) throw new TypeError(`a result has no property "${String(name)}": ${advice}`);
-      return Reflect.get(target, name, receiver);
+  const guard = new Proxy(
+    {},
+    {
+      get(target: object, name: string | symbol, receiver: unknown): unknown {
+        const advice = fields.get(name);
+        if (advice !== undefined) {
+          throw new TypeError(`a result has no property "${String(name)}": ${advice}`);
+        }
+        return Reflect.get(target, name, receiver);
+      },
     },
-  });
+  );
   Object.setPrototypeOf(prototype, guard);
 }

@@ -68,10 +68,10 @@ Deno.test("get: a merge receives the winner first, texts() returns all values, a
   assertEquals([(await get()).bytes(), (await get()).text()], [undefined, undefined]);
   node!.answers.get = () => ({ ...found({ text: "a" }, { text: "b", expiresMs: 99 }), winner: 1 });
   const both = await get();
-  assertEquals([both.text(([winner]) => winner), both.texts(), both.expiresMs], ["b", ["a", "b"], [
-    null,
-    99,
-  ]]);
+  assertEquals(
+    [both.text(([winner]) => winner), both.texts(), both.expiresMs],
+    ["b", ["a", "b"], [null, 99]],
+  );
 });
 
 Deno.test("calls on one key run one after the other, and calls on different keys at the same time", async () => {

@@ -155,9 +155,8 @@ function parseOperations(body: unknown) {
   return listed.map((fields, at) => {
     const { op, context, ttl, contentType } = fields;
     const read = ["op", "key", "key_base64", ...FIELDS_READ[op]];
-    const [unread] = Object.entries(fields).find(([name, value]) =>
-      value !== undefined && !read.includes(name)
-    ) ?? [];
+    const [unread] =
+      Object.entries(fields).find(([name, value]) => value !== undefined && !read.includes(name)) ?? [];
     if (unread !== undefined) throw refusal("bad-request", `[${at}]: ${op} takes no ${unread}`);
     const bytes = (name: string) => {
       const bytes = readShownBytes(name, fields);

@@ -55,11 +55,10 @@ Deno.test("a batch in which a write or a delete fails has the status 422, and th
     const body = JSON.stringify([{ op: "put", key: "a", value: "1" }, second]);
     const answer = await send("POST", "/v1/batch", { body, isStale });
     const codes = JSON.parse(answer.text).map(({ error }: { error?: { code: string } }) => error?.code);
-    assertEquals([answer.status, codes, answer.headers["retry-after"]], [
-      status,
-      [undefined, code],
-      undefined,
-    ]);
+    assertEquals(
+      [answer.status, codes, answer.headers["retry-after"]],
+      [status, [undefined, code], undefined],
+    );
   }
 });
 

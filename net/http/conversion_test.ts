@@ -44,13 +44,17 @@ Deno.test("large JSON is written and parsed with the permit for long work, but s
   const { value, contentType } = encodeCollection({ type: "list", members: [new Uint8Array(300_000)] });
   await store.putAsync(null, encodeUtf8("k"), value, { contentType });
   let ended = 0;
-  const send = sender([...keyRoutes(store, fake().environment), batchRoute(store)], {}, {
-    ...IDLE_SCHEDULER,
-    askForPermit(_, onGranted) {
-      onGranted();
-      return { end: () => void ended++ };
+  const send = sender(
+    [...keyRoutes(store, fake().environment), batchRoute(store)],
+    {},
+    {
+      ...IDLE_SCHEDULER,
+      askForPermit(_, onGranted) {
+        onGranted();
+        return { end: () => void ended++ };
+      },
     },
-  });
+  );
   await send("GET", "/v1/keys/k", { headers: { accept: "application/octet-stream" } });
   assertEquals(ended, 0);
   const { text } = await send("GET", "/v1/keys/k");

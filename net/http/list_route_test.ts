@@ -86,10 +86,11 @@ Deno.test("a page of many tiny values is converted as long work, and pays for it
   const values = Array(10).fill({ value: bytes, crc32c: 0, writtenMs: 0 });
   const page = { ok: true, entries: Array(100).fill({ key: bytes, context: bytes, values }), next: null };
   let permits = 0;
-  const send = sender([listRoute({ ask: () => Promise.resolve(page as never) })], {}, {
-    ...IDLE_SCHEDULER,
-    askForPermit: (...asked) => (permits++, IDLE_SCHEDULER.askForPermit(...asked)),
-  });
+  const send = sender(
+    [listRoute({ ask: () => Promise.resolve(page as never) })],
+    {},
+    { ...IDLE_SCHEDULER, askForPermit: (...asked) => (permits++, IDLE_SCHEDULER.askForPermit(...asked)) },
+  );
   const hold = reservationOf(2 ** 20);
   const { text } = await send("GET", LIST, { hold });
   assertEquals([permits, hold.sizeBytes], [1, text.length - 100 * 12]); // a real read has paid for the stored bytes

@@ -46,10 +46,10 @@ Deno.test("without a secret, only programs on the same machine may use the HTTP 
 
 Deno.test("with a secret, everybody must log in as a user, and refused requests are logged", async () => {
   const none = await closed("GET", "/who");
-  assertEquals([none.status, none.headers["www-authenticate"]], [
-    401,
-    'Basic realm="denamo", charset="UTF-8"',
-  ]);
+  assertEquals(
+    [none.status, none.headers["www-authenticate"]],
+    [401, 'Basic realm="denamo", charset="UTF-8"'],
+  );
   assertEquals(lines, []);
   for (const wrong of [basic("ann:guess"), basic("bob:pass:word")]) {
     assertEquals((await closed("GET", "/who", { headers: wrong })).status, 401);
@@ -113,10 +113,10 @@ Deno.test("behind a proxy that replaces the Host header, the dashboard may chang
   const put = async (node: typeof open, origin: string, more = {}) =>
     (await node("PUT", "/who", { headers: { host: "127.0.0.1:9001", origin, ...more } })).status;
   const same = { "sec-fetch-site": "same-origin" };
-  assertEquals([await put(open, "https://db.example", same), await put(open, "http://localhost:81", same)], [
-    200,
-    200,
-  ]);
+  assertEquals(
+    [await put(open, "https://db.example", same), await put(open, "http://localhost:81", same)],
+    [200, 200],
+  );
   assertEquals(await put(named, "http://db.example:8080"), 200);
   assertEquals(await put(named, "http://db.example:8080", { host: "db.example" }), 200);
   const forged = { "x-forwarded-host": "evil.example", "x-forwarded-proto": "http" };

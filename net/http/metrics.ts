@@ -40,10 +40,10 @@ export function portMetrics(
     denamo_requests_total: [
       "counter",
       "Client requests to this node; the outcome is ok or the error code.",
-      labelled(["operation", "outcome"], [
-        ...outcomes("read", requests.reads),
-        ...outcomes("write", requests.writes),
-      ]),
+      labelled(
+        ["operation", "outcome"],
+        [...outcomes("read", requests.reads), ...outcomes("write", requests.writes)],
+      ),
     ],
     denamo_request_duration_seconds: [
       "histogram",

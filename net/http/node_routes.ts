@@ -59,10 +59,11 @@ export class Operators {
     const own = address === null || "known" in body
       ? null
       : await this.ask({ request, user }, "clusterState", {});
-    const answer = address === null
-      ? await askOperator(this.context, asked)
-      : await askOperator(this.context, asked, (kind, body) =>
-        askAt(this.context.environment, address, kind, body, timeoutMs, own?.clusterId));
+    const answer = address === null ? await askOperator(this.context, asked) : await askOperator(
+      this.context,
+      asked,
+      (kind, body) => askAt(this.context.environment, address, kind, body, timeoutMs, own?.clusterId),
+    );
     if (!answer.ok) throw new HttpError({ ...answer, definite: !isChange || NOT_DONE.includes(answer.code) });
     const reply = answer.reply as SuccessfulReply<K> | Refusal;
     if ("ok" in reply && reply.ok === false) throw new HttpError({ definite: true, ...reply });

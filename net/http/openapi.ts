@@ -80,11 +80,14 @@ const value = record({
   contentType: string,
 });
 
-const failure = record({
-  code: described(string, "A machine-readable error code."),
-  message: described(string, "A human-readable error message."),
-  definite: described(boolean, "Whether it is certain that nothing was changed."),
-}, { answered: integer, needed: integer });
+const failure = record(
+  {
+    code: described(string, "A machine-readable error code."),
+    message: described(string, "A human-readable error message."),
+    definite: described(boolean, "Whether it is certain that nothing was changed."),
+  },
+  { answered: integer, needed: integer },
+);
 
 const health = record({
   severity: { enum: ["healthy", "degraded", "failing"] },
@@ -105,13 +108,16 @@ const settings = {
   isPaused: boolean,
 };
 
-const operation = record({ op: { enum: ["get", "put", "delete"] } }, {
-  ...bytes("key", "The key"),
-  ...bytes("value", "The value to write"),
-  context: described(string, "The write replaces the versions that this context covers. Default: all."),
-  ttl: described(integer, "Time to live (TTL) in seconds."),
-  contentType: described(string, "The content type of the value."),
-});
+const operation = record(
+  { op: { enum: ["get", "put", "delete"] } },
+  {
+    ...bytes("key", "The key"),
+    ...bytes("value", "The value to write"),
+    context: described(string, "The write replaces the versions that this context covers. Default: all."),
+    ttl: described(integer, "Time to live (TTL) in seconds."),
+    contentType: described(string, "The content type of the value."),
+  },
+);
 
 const span = record({
   traceId: string,
@@ -142,19 +148,22 @@ const check = record({
   ),
 }, bytes("key", "The key"));
 
-const write = record({ op: { enum: ["put", "delete", "increment"] } }, {
-  ...bytes("key", "The key"),
-  ...bytes("value", "The value of a `put`"),
-  contentType: described(string, "The content type of that value."),
-  amount: described(
-    { anyOf: [number, string] },
-    "The number that an `increment` adds. Send it as text if a double cannot hold it exactly. Default 1.",
-  ),
-  ttl: described(
-    integer,
-    "Time to live (TTL) in seconds. An `increment` applies it only if it creates the key.",
-  ),
-});
+const write = record(
+  { op: { enum: ["put", "delete", "increment"] } },
+  {
+    ...bytes("key", "The key"),
+    ...bytes("value", "The value of a `put`"),
+    contentType: described(string, "The content type of that value."),
+    amount: described(
+      { anyOf: [number, string] },
+      "The number that an `increment` adds. Send it as text if a double cannot hold it exactly. Default 1.",
+    ),
+    ttl: described(
+      integer,
+      "Time to live (TTL) in seconds. An `increment` applies it only if it creates the key.",
+    ),
+  },
+);
 
 export const SCHEMAS = {
   Error: record({ error: named("Failure") }),
@@ -179,52 +188,64 @@ export const SCHEMAS = {
   Operation: operation,
   Results: list(named("Result")),
   Result: record({}, { context, etag, values, sloppy, error: named("Failure") }),
-  Transaction: record({}, {
-    checks: { ...list(named("Check")), maxItems: MAX_OPERATIONS },
-    writes: { ...list(named("Write")), maxItems: MAX_OPERATIONS },
-  }),
+  Transaction: record(
+    {},
+    {
+      checks: { ...list(named("Check")), maxItems: MAX_OPERATIONS },
+      writes: { ...list(named("Write")), maxItems: MAX_OPERATIONS },
+    },
+  ),
   Check: check,
   Write: write,
   Committed: record({ writes: described(list(named("Written")), "One result for each write, in order.") }),
-  Written: record({ context }, {
-    etag: described(string, "The ETag of the new value. Only for a `put` that is the last write of its key."),
-    sum: described(number, "The sum of an `increment` at full precision."),
-  }),
+  Written: record(
+    { context },
+    {
+      etag: described(
+        string,
+        "The ETag of the new value. Only for a `put` that is the last write of its key.",
+      ),
+      sum: described(number, "The sum of an `increment` at full precision."),
+    },
+  ),
   FailedChecks: record({
     error: named("Failure"),
     failedChecks: described(list(integer), "The positions of the failed checks, counted from 0."),
   }),
   HealthReport: health,
-  Status: record({
-    version: string,
-    node: string,
-    address: string,
-    health: named("HealthReport"),
-    uptimeMs: integer,
-    state: string,
-    cluster: string,
-    epoch: integer,
-    members: integer,
-    alive: integer,
-    underReplicated: boolean,
-    votes: boolean,
-    moves: orNull(anything),
-    coordinator: record({ inFlight: integer, gets: integer, puts: integer, failures: anything }),
-    store: anything,
-    background: anything,
-    repair: anything,
-    copies: anything,
-    collection: anything,
-    hints: record({ count: integer, bytes: integer }),
-    space: orNull(record({ freeBytes: integer, totalBytes: integer })),
-    certificates: list(record({ setting: string, subject: string, expiresMs: integer })),
-    incompatibilities: list(record({ reason: string, command: string, count: integer })),
-    process: orNull(record({ cpuMs: number, residentBytes: integer })),
-    connections: record({ clients: integer, peers: integer }),
-    actors: list(
-      record({ name: string, restarts: integer, waiting: integer, handled: integer, refused: integer }),
-    ),
-  }, { staged: described(list(string), "The addresses of the members that wait for a rebalance.") }),
+  Status: record(
+    {
+      version: string,
+      node: string,
+      address: string,
+      health: named("HealthReport"),
+      uptimeMs: integer,
+      state: string,
+      cluster: string,
+      epoch: integer,
+      members: integer,
+      alive: integer,
+      underReplicated: boolean,
+      votes: boolean,
+      moves: orNull(anything),
+      coordinator: record({ inFlight: integer, gets: integer, puts: integer, failures: anything }),
+      store: anything,
+      background: anything,
+      repair: anything,
+      copies: anything,
+      collection: anything,
+      hints: record({ count: integer, bytes: integer }),
+      space: orNull(record({ freeBytes: integer, totalBytes: integer })),
+      certificates: list(record({ setting: string, subject: string, expiresMs: integer })),
+      incompatibilities: list(record({ reason: string, command: string, count: integer })),
+      process: orNull(record({ cpuMs: number, residentBytes: integer })),
+      connections: record({ clients: integer, peers: integer }),
+      actors: list(
+        record({ name: string, restarts: integer, waiting: integer, handled: integer, refused: integer }),
+      ),
+    },
+    { staged: described(list(string), "The addresses of the members that wait for a rebalance.") },
+  ),
   Cluster: record({
     cluster: string,
     clusterId: string,
@@ -232,10 +253,10 @@ export const SCHEMAS = {
     quorum: record({ n: integer, r: integer, w: integer, sloppy: boolean }),
     underReplicated: boolean,
     members: list(
-      record({ ...member, liveness, owns: integer, incarnation: integer, silentMs: integer }, {
-        ...memberOptions,
-        replaces: described(string, "The id of the member that this one is replacing."),
-      }),
+      record(
+        { ...member, liveness, owns: integer, incarnation: integer, silentMs: integer },
+        { ...memberOptions, replaces: described(string, "The id of the member that this one is replacing.") },
+      ),
     ),
   }),
   Ring: record({
@@ -256,14 +277,19 @@ export const SCHEMAS = {
   Explanation: record({
     partition: integer,
     epoch: integer,
-    replicas: list(record({
-      node: string,
-      address: string,
-      liveness,
-      answer: string,
-      version: list(string),
-      siblings: list(record({ dot: string, sizeBytes: integer, tombstone: boolean })),
-    }, { heldBy: record({ coordinator: string, ledger: integer }) })),
+    replicas: list(
+      record(
+        {
+          node: string,
+          address: string,
+          liveness,
+          answer: string,
+          version: list(string),
+          siblings: list(record({ dot: string, sizeBytes: integer, tombstone: boolean })),
+        },
+        { heldBy: record({ coordinator: string, ledger: integer }) },
+      ),
+    ),
   }),
   TopRow: record({ name: string, ...topRates }, { database: integer }),
   Top: record({
@@ -297,12 +323,15 @@ export const SCHEMAS = {
     updates: list(record({ id: string, zone: string, weight: number })),
     isMember: described(boolean, "Set if the node at `address` is already a member."),
   }),
-  Changed: record({ epoch: integer }, {
-    partitions: integer,
-    members: list(record(member, memberOptions)),
-    inProgress: described(boolean, "Set if the change has not ended yet."),
-    warnings: described(list(string), "The risks of the change, and any other change that it cancelled."),
-  }),
+  Changed: record(
+    { epoch: integer },
+    {
+      partitions: integer,
+      members: list(record(member, memberOptions)),
+      inProgress: described(boolean, "Set if the change has not ended yet."),
+      warnings: described(list(string), "The risks of the change, and any other change that it cancelled."),
+    },
+  ),
   Restored: record({ restored: integer }),
   Traces: described(
     list(list(span)),

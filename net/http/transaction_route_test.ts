@@ -54,12 +54,10 @@ Deno.test("failed checks get 412 with their positions, and nothing is written", 
     const tagged = [{ key: "a", etag: stale }, { key: "a", etag: (await read(send, "a")).etag }];
     for (const [checks, expected] of [[absent, [1]], [[...tagged, ...absent], [0, 3]]]) {
       const { status, error, failedChecks } = await commit(send, { checks, writes });
-      assertEquals([status, error.code, error.definite, failedChecks], [
-        412,
-        "condition-failed",
-        true,
-        expected,
-      ]);
+      assertEquals(
+        [status, error.code, error.definite, failedChecks],
+        [412, "condition-failed", true, expected],
+      );
     }
     assertEquals([(await read(send, "a")).value, (await read(send, "b")).value], ["1", null]);
   }));

@@ -66,9 +66,10 @@ Deno.test("HTTP watch: a new node that does not know the users yet sends a failu
 
 Deno.test("HTTP watch: rights and the limit apply, and a stream ends with its user or its client", async () => {
   const { clock, environment } = fake();
-  const route = watchRoute({
-    ask: () => Promise.resolve({ ok: true, values: [], context: new Uint8Array(0) } as never),
-  }, { environment, crash: () => fail() });
+  const route = watchRoute(
+    { ask: () => Promise.resolve({ ok: true, values: [], context: new Uint8Array(0) } as never) },
+    { environment, crash: () => fail() },
+  );
   let isCurrent = true;
   const ann = { name: "ann", role: "read", prefixes: ["own:"] } as never;
   const send = sender([route], { hasSecret: true, access: { logIn: () => ann, isCurrent: () => isCurrent } });

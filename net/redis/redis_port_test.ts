@@ -313,11 +313,13 @@ Deno.test("FAULTS 10: a key or value that is too large gets an error that names 
     const client = await connect(0);
     const [key, value] = [new Uint8Array(LIMITS.keyBytes + 1), new Uint8Array(LIMITS.valueBytes + 1)];
     assertEquals(
-      await client.pipeline([["GET", ""], ["GET", key], ["SET", key, "x"], ["SET", "k", value], [
-        "APPEND",
-        "k",
-        value,
-      ]]),
+      await client.pipeline([
+        ["GET", ""],
+        ["GET", key],
+        ["SET", key, "x"],
+        ["SET", "k", value],
+        ["APPEND", "k", value],
+      ]),
       [
         "-ERR the key is empty; it needs at least 1 byte",
         "-ERR the key has 1025 bytes, the limit is 1024",
@@ -467,12 +469,10 @@ Deno.test("SUBSCRIBE confirms its channels after the replies to all earlier comm
   await simulated(14, async (connect) => {
     const client = await connect(0);
     const replies = await client.pipeline(["DBSIZE", "SUBSCRIBE a b", "PING"]);
-    assertEquals([...replies, await client.read()], [
-      0,
-      ["subscribe", "a", 1],
-      ["subscribe", "b", 2],
-      ["pong", ""],
-    ]);
+    assertEquals(
+      [...replies, await client.read()],
+      [0, ["subscribe", "a", 1], ["subscribe", "b", 2], ["pong", ""]],
+    );
   });
 });
 

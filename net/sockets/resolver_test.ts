@@ -44,10 +44,10 @@ Deno.test("a failed look-up gives the cached address, however fast it fails, unt
     assertEquals(await resolveWith("EAI_AGAIN"), "EAI_AGAIN");
     assertEquals([await resolveWith(null), await resolveWith("EAI_AGAIN")], ["10.0.0.1", "10.0.0.1"]);
     await resolveWith("ENOTFOUND");
-    assertEquals([await resolveWith("ENOTFOUND"), await resolveWith("EAI_AGAIN")], [
-      "ENOTFOUND",
-      "EAI_AGAIN",
-    ]);
+    assertEquals(
+      [await resolveWith("ENOTFOUND"), await resolveWith("EAI_AGAIN")],
+      ["ENOTFOUND", "EAI_AGAIN"],
+    );
   }
 });
 

@@ -65,10 +65,11 @@ export class RealProcess {
         onServices?.(services);
       },
     };
-    this.started = Node.start(options, { ...environment, clock: this.#createClock() }, {
-      ...internals,
-      ...hooks,
-    });
+    this.started = Node.start(
+      options,
+      { ...environment, clock: this.#createClock() },
+      { ...internals, ...hooks },
+    );
     this.exited = this.#untilExited();
   }
 

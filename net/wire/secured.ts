@@ -45,10 +45,12 @@ export async function secured<E extends { readonly network: Network; readonly lo
 /** Returns the frame that refuses a login. It does not say whether the user exists. */
 function loginRefusal(): Uint8Array {
   const writer = new FrameWriter(LIMITS.handshakeBytes);
-  writeMessage(writer, REFUSED, { number: 0 }, {
-    code: "unauthenticated",
-    message: "wrong password, or no such user",
-  });
+  writeMessage(
+    writer,
+    REFUSED,
+    { number: 0 },
+    { code: "unauthenticated", message: "wrong password, or no such user" },
+  );
   return concatBytes(...writer.take());
 }
 

@@ -125,11 +125,10 @@ for (const event of ["a read", "a read on a full disk", "a clean stop"]) {
     world.faults.capacityBytes = Infinity;
     await world.runFor(2_000);
     const again = await restart(world, engine);
-    assertEquals([await shown(again, 1), await shown(again, 2), await shown(again, 3)], [
-      null,
-      "corrupt",
-      expected(3),
-    ]);
+    assertEquals(
+      [await shown(again, 1), await shown(again, 2), await shown(again, 3)],
+      [null, "corrupt", expected(3)],
+    );
   });
 }
 

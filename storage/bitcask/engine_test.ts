@@ -128,10 +128,7 @@ Deno.test("bitcask: opening a store creates missing hint files, and removes the 
   assert(names(world).includes(path(6, ".hint").slice(11)));
   const { files, diskBytes } = engine.stats();
   const sizes = names(world).filter(isDataFile).map((name) => fileOf(world, `${DIRECTORY}/${name}`).length);
-  assertEquals([files, diskBytes], [
-    sizes.length,
-    sizes.reduce((sum, size) => sum + size, 0),
-  ]);
+  assertEquals([files, diskBytes], [sizes.length, sizes.reduce((sum, size) => sum + size, 0)]);
   await world.settle(engine.close());
 });
 

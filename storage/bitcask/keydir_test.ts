@@ -42,10 +42,10 @@ function like(model: Model, keydir: Keydir, segments: number): void {
     const entry = keydir.find(partition, key);
     assertEquals([index.arena.segment(entry), keydir.offset[entry]], [segment, offset]);
     assertEquals([keydir.recordBytes[entry], keydir.sequence[entry]], [recordBytes, sequence]);
-    assertEquals([keydir.isLive(partition, key, sequence), keydir.isLive(partition, key, sequence - 1)], [
-      true,
-      false,
-    ]);
+    assertEquals(
+      [keydir.isLive(partition, key, sequence), keydir.isLive(partition, key, sequence - 1)],
+      [true, false],
+    );
   }
 }
 

@@ -55,10 +55,10 @@ Deno.test("bytes that are almost a collection have a format error, and are shown
   ];
   for (const [type, entries, formatError] of cases) {
     const value = encodeEntries(entries);
-    assertEquals([findFormatError(type, value), showCollection(value, COLLECTION_CONTENT_TYPES[type])], [
-      formatError,
-      null,
-    ]);
+    assertEquals(
+      [findFormatError(type, value), showCollection(value, COLLECTION_CONTENT_TYPES[type])],
+      [formatError, null],
+    );
   }
   assertEquals(showValue(a, COLLECTION_CONTENT_TYPES.set), { value: "a" });
 });

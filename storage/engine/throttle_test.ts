@@ -12,11 +12,14 @@ const changeOf = (sizeBytes: number, key = 0): Change => ({
 function afterLoad(loadBytes: number) {
   const state = { now: 0, pressure: 0, roomBytes: Infinity };
   const load = changeOf(loadBytes);
-  const throttle = new WriteThrottle({ now: () => state.now }, {
-    recentBytes: 50 * sizeOfChanges([load]),
-    pressure: () => state.pressure,
-    roomBytes: () => state.roomBytes,
-  });
+  const throttle = new WriteThrottle(
+    { now: () => state.now },
+    {
+      recentBytes: 50 * sizeOfChanges([load]),
+      pressure: () => state.pressure,
+      roomBytes: () => state.roomBytes,
+    },
+  );
   for (let n = 0; n < 1_000; n++) throttle.admit([load]);
   /** Repeats a write until it passes, and returns its whole wait; Infinity if it is refused for a minute. */
   const waitMs = (change: Change, everyMs = 50) => {

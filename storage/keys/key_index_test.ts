@@ -126,12 +126,7 @@ Deno.test("key index: dropping a partition leaves the other partitions unchanged
   index.drop(0);
   index.drop(9);
   assertEquals(index.partitions(), [1]);
-  assertEquals([index.keys, index.arena.liveBytes, index.count(0), index.count(1)], [
-    50,
-    100,
-    0,
-    50,
-  ]);
+  assertEquals([index.keys, index.arena.liveBytes, index.count(0), index.count(1)], [50, 100, 0, 50]);
   index.apply({ partition: 0, key: Uint8Array.of(2), record: Uint8Array.of(9) }, 0);
   assertEquals(index.get(0, Uint8Array.of(2)), Uint8Array.of(9));
   assertEquals(index.get(1, Uint8Array.of(3)), Uint8Array.of(3));

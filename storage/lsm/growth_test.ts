@@ -55,12 +55,10 @@ Deno.test("lsm: statistics, counts and a scan do not visit every table", async (
   }
   engine.stats();
   visited.clear();
-  assertEquals([engine.stats().keys, engine.count(7), engine.partitions().length, engine.damaged()], [
-    200,
-    1,
-    200,
-    [],
-  ]);
+  assertEquals(
+    [engine.stats().keys, engine.count(7), engine.partitions().length, engine.damaged()],
+    [200, 1, 200, []],
+  );
   assertEquals(visited.size, 0);
   assertEquals(engine.scan({ partition: 77, limit: 9, limitBytes: 999 }).entries.length, 1);
   assert(visited.size <= 10, `${visited.size}`);

@@ -35,10 +35,10 @@ function check(memtable: Memtable, model: Model, dropped: ReadonlySet<number>): 
   );
   assertEquals(entriesOf(memtable), all);
   const live = all.flatMap(([, key, record]) => record === null ? [] : [key.length + record.length]);
-  assertEquals([memtable.keys, memtable.liveBytes], [
-    live.length,
-    live.reduce((sum, bytes) => sum + bytes, 0),
-  ]);
+  assertEquals(
+    [memtable.keys, memtable.liveBytes],
+    [live.length, live.reduce((sum, bytes) => sum + bytes, 0)],
+  );
   assertEquals(memtable.isEmpty, all.length === 0 && dropped.size === 0);
   for (const partition of PARTITIONS) {
     const records = [...model.get(partition)!.values()];

@@ -15,10 +15,15 @@ import { DIRECTORY, makeTable, type TestEntries } from "./testing/make_table.ts"
 const entry = fc.record({
   partition: fc.constantFrom(0, 1, 256, 65535),
   key: fc.uint8Array({ minLength: 1, maxLength: 5 }).map((bytes) => bytes.map((byte) => byte % 3)),
-  record: fc.option(fc.oneof({ weight: 9, arbitrary: fc.uint8Array({ maxLength: 60 }) }, {
-    weight: 1,
-    arbitrary: fc.integer({ min: 200, max: 3000 }).map((size) => new Uint8Array(size).fill(size)),
-  })),
+  record: fc.option(
+    fc.oneof(
+      { weight: 9, arbitrary: fc.uint8Array({ maxLength: 60 }) },
+      {
+        weight: 1,
+        arbitrary: fc.integer({ min: 200, max: 3000 }).map((size) => new Uint8Array(size).fill(size)),
+      },
+    ),
+  ),
 });
 const tableKey = (partition: number, key: Uint8Array) => {
   const stored = new Uint8Array(PARTITION_BYTES + key.length);

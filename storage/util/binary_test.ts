@@ -71,12 +71,11 @@ Deno.test("layouts: a field of a later protocol version is not sent to an older 
     zone: since(1, text(u8), ""),
     age: since(2, optional(1, u8), undefined),
   });
-  assertEquals([0, 1, 2].map((minor) => written(layout, { zone: "a", age: 5 }, minor)), [[0], [0, 1, 97], [
-    1,
-    1,
-    97,
-    5,
-  ]]);
+  assertEquals([0, 1, 2].map((minor) => written(layout, { zone: "a", age: 5 }, minor)), [
+    [0],
+    [0, 1, 97],
+    [1, 1, 97, 5],
+  ]);
   assertEquals(read(layout, [0]), { zone: "" });
   assertBytes(layout, { zone: "", age: 5 }, [1, 0, 5], 2);
   assertEquals(

@@ -22,11 +22,10 @@ Deno.test("a NumberMap has the same entries as a Map after any sets and deletes"
         }
       }
       const keys = [...model.keys()].sort((a, b) => a - b);
-      assertEquals([map.size, map.keys(), [...map.values()]], [
-        model.size,
-        keys,
-        keys.map((key) => model.get(key)),
-      ]);
+      assertEquals(
+        [map.size, map.keys(), [...map.values()]],
+        [model.size, keys, keys.map((key) => model.get(key))],
+      );
     }),
   );
 });

@@ -145,11 +145,14 @@ async function portsOf(cluster: BenchCluster): Promise<TailPort[]> {
       if (typeof reply === "string" && reply.startsWith("-")) throw new Error(reply.slice(1));
       return reply;
     };
-    ports.push({ ...nativePort(client), change: (key) => client.increment(key) }, {
-      get: (key) => ask(`GET ${key}`),
-      set: (key, value) => ask(`SET ${key} ${value}`),
-      change: (key) => ask(`INCR ${key}`),
-    });
+    ports.push(
+      { ...nativePort(client), change: (key) => client.increment(key) },
+      {
+        get: (key) => ask(`GET ${key}`),
+        set: (key, value) => ask(`SET ${key} ${value}`),
+        change: (key) => ask(`INCR ${key}`),
+      },
+    );
   }
   return ports;
 }

@@ -91,13 +91,11 @@ const WRONG: Readonly<Record<string, readonly Row[]>> = {
   "half-seen": [["transaction", "0=1 1=1", "", 0, 9], ["transaction", "0> 1>", "1,nil", 1, 8]],
   "half-done": [["transaction", "0=1 1=1", null], ["transaction", "0>", "1"], ["transaction", "1>", "nil"]],
   "write-skew": [["transaction", "0? 1=1", "", 0, 9], ["transaction", "1? 0=2", "", 1, 8]],
-  "half-moved": [["transaction", "0=1", ""], ["transaction", "0~1", "moved", 10, 19], [
-    "transaction",
-    "0# 1#",
-    "2",
-    11,
-    18,
-  ]],
+  "half-moved": [
+    ["transaction", "0=1", ""],
+    ["transaction", "0~1", "moved", 10, 19],
+    ["transaction", "0# 1#", "2", 11, 18],
+  ],
   "stale-read": [["SET", "1", "OK"], ["GETSET", "2", "1"], ["GET", "", "1"]],
   "lost-append": [["APPEND", "1", "1"], ["APPEND", "2", "1"]],
   "doubt-twice": [["INCR", "", null], ["GET", "", "2"]],
@@ -136,10 +134,10 @@ Deno.test("a write without a certain outcome is in doubt, and a refused call is 
   for (const answer of [undefined, "-TIMEOUT late", "-CLUSTERDOWN few; the command may have taken effect"]) {
     assertEquals([interpret("SET", answer), interpret("GET", answer)], [{ reply: null }, "failed"]);
   }
-  assertEquals([interpret("DEL", "-CLUSTERDOWN few"), interpret("DEL", "-TRYAGAIN busy")], [
-    "failed",
-    "failed",
-  ]);
+  assertEquals(
+    [interpret("DEL", "-CLUSTERDOWN few"), interpret("DEL", "-TRYAGAIN busy")],
+    ["failed", "failed"],
+  );
 });
 
 Deno.test("a run fails if it is wrong, undecided, cut short, without faults, or has too few answers or commits", () => {

@@ -26,11 +26,10 @@ Deno.test("the load test's checker accepts a read only if it returns the last ac
   ledger.acknowledge(1, 2);
   assertEquals(ledger.acknowledged(1), 2);
   const judge = (...texts: string[]) => ledger.judge(1, ledger.acknowledged(1), texts);
-  assertEquals([judge(second.value), judge(third.value), judge(first.value, second.value)], [
-    null,
-    null,
-    null,
-  ]);
+  assertEquals(
+    [judge(second.value), judge(third.value), judge(first.value, second.value)],
+    [null, null, null],
+  );
   assertMatch(judge()!, /^key-000000001: number 2 was acknowledged, .* shows nothing$/);
   assertMatch(judge(first.value)!, /shows 1$/);
   assertMatch(judge(second.value, ledger.begin(2).value)!, /was never written$/);

@@ -68,9 +68,11 @@ export async function setRun(run: SetRun): Promise<SetOutcome> {
     const enough = run.requests;
     await injectFault(() => clients.progress(enough));
     await clients.progress(enough);
-  } else {for (const end = performance.now() + seconds * 1000; performance.now() < end;) {
+  } else {
+    for (const end = performance.now() + seconds * 1000; performance.now() < end;) {
       await injectFault(sleep);
-    }}
+    }
+  }
   await clients.stop();
   await complete();
   const { requests } = clients;

@@ -298,11 +298,13 @@ class TransactionClient {
       if (written === undefined || !outcome.isCommitted) continue;
       // A value with a short time to live may have been gone at once, and then the context says "absent".
       if (written !== null && written.expiresAt < Infinity) this.#known.delete(key);
-      else {this.#known.set(key, {
+      else {
+        this.#known.set(key, {
           context: result.context,
           winner: written,
           values: written ? [written] : [],
-        });}
+        });
+      }
     }
     return outcome;
   }

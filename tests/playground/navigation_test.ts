@@ -32,11 +32,10 @@ browserTest("a solved challenge is marked in the list, also after a reload and i
 
 browserTest("“Solved” appears in view, however far the page or its side column is scrolled", async () => {
   await using visitor = await Visitor.open(PAGE);
-  const places = [[390, ".next-goal", "documentElement"], [
-    1280,
-    ".solved strong",
-    "querySelector('aside')",
-  ]] as const;
+  const places = [
+    [390, ".next-goal", "documentElement"],
+    [1280, ".solved strong", "querySelector('aside')"],
+  ] as const;
   for (const [width, verdict, scrolled] of places) {
     await visitor.page.setViewportSize({ width, height: 640 });
     await visitor.follow(BEFORE_MERGE);

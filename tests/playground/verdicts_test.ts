@@ -72,11 +72,10 @@ Deno.test("a write that its shopper has replaced elsewhere is not lost with its 
 });
 
 Deno.test("no write is called lost while a paused node may have received it", async () => {
-  const endings = [["resume", /is on a disk again/, "-"], [
-    "kill",
-    /an acknowledged write is lost/,
-    "✓",
-  ]] as const;
+  const endings = [
+    ["resume", /is on a disk again/, "-"],
+    ["kill", /an acknowledged write is lost/, "✓"],
+  ] as const;
   for (const [end, sentence, goals] of endings) {
     const play = await start("loss");
     const wiped = await play(
@@ -114,10 +113,11 @@ Deno.test("a delete reaches no goal of the challenge loss, and every loss that t
 
 Deno.test("a merge counts if it has all items, whatever their order and the spaces between them", async () => {
   for (
-    const [merged, goals] of [["milk,bread,apple", "✓✓"], [" apple , bread,milk,", "✓✓"], [
-      "milk,bread",
-      "✓-",
-    ]]
+    const [merged, goals] of [
+      ["milk,bread,apple", "✓✓"],
+      [" apple , bread,milk,", "✓✓"],
+      ["milk,bread", "✓-"],
+    ]
   ) {
     const play = await start("siblings");
     assertEquals((await play(BREAD, APPLE, get("Ann"), put("Ann", merged!))).goals, goals, merged);

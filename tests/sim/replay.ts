@@ -56,9 +56,11 @@ export async function replay(
   }
   const { explained, counts, events, simulatedMs } = verdict;
   if (explained !== "") terminal.out(`${explained}\n`);
-  else {terminal.out(
+  else {
+    terminal.out(
       `green: ${counts["operations"]} operations, ${events} events, ${Math.round(simulatedMs)} ms\n`,
-    );}
+    );
+  }
   return verdict;
 }
 

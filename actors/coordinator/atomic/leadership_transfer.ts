@@ -61,9 +61,11 @@ export class LeadershipTransfer {
     const deadline = messenger.now() + LEADERSHIP_TRANSFER_MS;
     const members = messenger.answeringPeers();
     this.announced = null;
-    context.ref("gossiper").ask("announce", { priority: next, members }, {
-      timeoutMs: 2 * LEADERSHIP_TRANSFER_MS,
-    })
+    context.ref("gossiper").ask(
+      "announce",
+      { priority: next, members },
+      { timeoutMs: 2 * LEADERSHIP_TRANSFER_MS },
+    )
       .then(() => {
         if (peers.leaderPriorityOf(self) === next) this.announced = next;
         context.self.tell("recheck", {});

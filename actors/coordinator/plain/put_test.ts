@@ -688,11 +688,10 @@ Deno.test("put: a sloppy set changes nothing if fewer than W nodes answer, or if
   for (const replica of OTHERS) busy.put.onReplicaRead(replica, { ok: false, code: "overloaded" });
   for (const [{ put, created, world }, code] of [[alone, "quorum-unmet"], [busy, "overloaded"]] as const) {
     put.onReplicaRead(SELF, NO_OBJECT);
-    assertEquals([created, (world.outcome as Failure).code, (world.outcome as Failure).definite], [
-      [],
-      code,
-      true,
-    ]);
+    assertEquals(
+      [created, (world.outcome as Failure).code, (world.outcome as Failure).definite],
+      [[], code, true],
+    );
   }
 });
 

@@ -46,9 +46,11 @@ export function* confirmReceipts(
   let unanswered = 0;
   const ask = async (node: NodeId, asked: readonly ReadReceipt[]): Promise<void> => {
     const reply = await messenger.to(node).store
-      .ask("confirmKeys", { epoch, receipts: packReceipts(asked) }, {
-        timeoutMs: messenger.peers.hedgeMs(node),
-      })
+      .ask(
+        "confirmKeys",
+        { epoch, receipts: packReceipts(asked) },
+        { timeoutMs: messenger.peers.hedgeMs(node) },
+      )
       .catch(ifExpected(null));
     for (const at of reply?.unconfirmed ?? asked.keys()) confirmed.delete(asked[at]!);
     if (--unanswered === 0) messenger.context.self.tell("recheck", {});

@@ -153,12 +153,11 @@ Deno.test("batch: a caller's context covers neither later changes of the batch n
     return textsOf(put(object, "put", { context: vector, own }).siblings);
   };
   const single = run(put(null, "5"), READ, ADD, ADD);
-  assertEquals(single.successes.map((success) => overwrite(single.object, success)), [["7", "put"], [
-    "7",
-    "put",
-  ], [
-    "put",
-  ]]);
+  assertEquals(single.successes.map((success) => overwrite(single.object, success)), [
+    ["7", "put"],
+    ["7", "put"],
+    ["put"],
+  ]);
   assertEquals(single.successes.map(({ context }) => matches(single.object, context)), [false, false, true]);
   const { object, successes } = run(merge(put(null, "other"), put(null, null)), ADD, READ);
   assertEquals(successes.map((success) => overwrite(object, success)), [["other", "put"], ["put"]]);

@@ -179,11 +179,10 @@ Deno.test("setting a new expiry time keeps the value, and obeys conditions such 
   assertEquals(written(commands("PEXPIREAT k 900", "PERSIST k"), null), { answer: ":0, :0" });
   assertEquals([allowed("900 NX", OLD), allowed("900 NX", forever)], [false, true]);
   assertEquals([allowed("900 XX", OLD), allowed("900 XX", forever)], [true, false]);
-  assertEquals([allowed("7001 GT", OLD), allowed("7000 GT", OLD), allowed("900 GT", forever)], [
-    true,
-    false,
-    false,
-  ]);
+  assertEquals(
+    [allowed("7001 GT", OLD), allowed("7000 GT", OLD), allowed("900 GT", forever)],
+    [true, false, false],
+  );
   assertEquals([allowed("6999 LT", OLD), allowed("7000 LT", OLD)], [true, false]);
   assertEquals([allowed("900 LT", forever), allowed("900 XX LT", forever)], [true, false]);
 });

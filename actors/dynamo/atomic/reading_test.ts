@@ -42,11 +42,12 @@ Deno.test("reading: while the partition moves, equal answers must also be a majo
 
 Deno.test("reading: a value is final if the answers are equal, and a change only if it came before any later term", () => {
   const finality = (object: StoredObject | null) =>
-    ([[OWN, true, true], [termNumber(3), true, false], [termNumber(3), true, true], [
-      OWN,
-      false,
-      false,
-    ]] as const)
+    ([
+      [OWN, true, true],
+      [termNumber(3), true, false],
+      [termNumber(3), true, true],
+      [OWN, false, false],
+    ] as const)
       .map(([term, isEqual, needsLateCopy]) => isFinal({ object, gcRound: 0, term, isEqual, needsLateCopy }));
   const changed = change(null, "1", { term: OWN });
   assertEquals(finality(null), [true, true, true, true]);

@@ -88,12 +88,13 @@ class Cluster {
 }
 
 Deno.test("membership: if 1 % of the messages are lost, no running node is suspected, and a stopped node is soon declared down", () => {
-  const cases = [[2, 3000, 6, 30], [3, 3000, 6, 35], [5, 2000, 7, 40], [20, 400, 10, 55], [
-    50,
-    60,
-    25,
-    80,
-  ]] as const;
+  const cases = [
+    [2, 3000, 6, 30],
+    [3, 3000, 6, 35],
+    [5, 2000, 7, 40],
+    [20, 400, 10, 55],
+    [50, 60, 25, 80],
+  ] as const;
   for (const [size, rounds, suspectRounds, downRounds] of cases) {
     const cluster = new Cluster(size);
     cluster.run(rounds);

@@ -363,10 +363,10 @@ Deno.test("hash tree: while a leaf is being divided, the hash of the whole tree 
   assertEquals([tree.leaves, tree.nextToRebuild()], [10, { after: null, keys }]);
   const [first, ...others] = [...FIRST, ...SECOND] as [HashedKey, ...HashedKey[]];
   assertEquals(tree.learn(null, [first], false), 0);
-  assertEquals([tree.nextToRebuild(), tree.digest()], [
-    { after: first.key, keys: keys - 1 },
-    digestOf(...LEAVES),
-  ]);
+  assertEquals(
+    [tree.nextToRebuild(), tree.digest()],
+    [{ after: first.key, keys: keys - 1 }, digestOf(...LEAVES)],
+  );
   assertEquals(tree.learn(first.key, others, false), 0);
   assertEquals([tree.leaves, tree.isClean, tree.digest()], [11, true, digestOf(...LEAVES)]);
 });

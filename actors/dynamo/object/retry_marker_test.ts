@@ -87,10 +87,11 @@ Deno.test("retry marker: a re-sent attempt replaces the earlier attempts at its 
 
 Deno.test("retry marker: a store refuses an attempt if it knows this marker or a higher one", () => {
   const marked = put(X, null, "A", { attempt: 256 });
-  const places = [[marked, EMPTY_VECTOR], [set(X, marked, "B"), EMPTY_VECTOR], [
-    null,
-    marked.vector,
-  ]] as const;
+  const places = [
+    [marked, EMPTY_VECTOR],
+    [set(X, marked, "B"), EMPTY_VECTOR],
+    [null, marked.vector],
+  ] as const;
   for (const [local, context] of places) {
     const codes = [0, 2, 256, 258].map((number) =>
       codeOf(attempt(Y, local, "A", { attempt: number, context }))
@@ -155,10 +156,10 @@ Deno.test("retry marker: from 512 vector entries on, a re-sent write may appear 
   const roomy = put(Y, null, "A", { attempt: 256, context: clockOfLength(LIMITS.markedVectorEntries - 1) });
   assertEquals(textsOf(mergedInAnyOrder(first, roomy)), ["A"]);
   const full = put(Y, null, "A", { attempt: 256, context: clockOfLength(LIMITS.markedVectorEntries) });
-  assertEquals([full.siblings[0]!.dot, counterOf(full.vector, requestOf("A"))], [
-    { writerId: Y, counter: 1 },
-    0,
-  ]);
+  assertEquals(
+    [full.siblings[0]!.dot, counterOf(full.vector, requestOf("A"))],
+    [{ writerId: Y, counter: 1 }, 0],
+  );
   assertEquals(textsOf(mergedInAnyOrder(first, full)), ["A", "A"]);
   // An earlier attempt may have got a marker elsewhere. That marker must not drop the acknowledged attempt.
   const earlier = put(Z, null, "A", { attempt: 2 });
@@ -169,12 +170,10 @@ Deno.test("an object without siblings counts as deleted, and the key can be writ
   const first = put(X, null, "A");
   const marker = put(Y, null, "A", { attempt: 256 }).vector;
   const empty = decodeObject(encodeObject(merge(first, { vector: marker, siblings: [] })));
-  assertEquals([empty.siblings, isDeleted(empty), withoutHistory(empty), expiresAt(empty)], [
-    [],
-    true,
-    null,
-    Infinity,
-  ]);
+  assertEquals(
+    [empty.siblings, isDeleted(empty), withoutHistory(empty), expiresAt(empty)],
+    [[], true, null, Infinity],
+  );
   assertEquals(shownValues(empty, () => 0), { values: [] });
   assertEquals(textsOf(mergedInAnyOrder(empty, first)), []);
   assertEquals(put(X, empty, "B").siblings.length, 1);

@@ -22,11 +22,10 @@ Deno.test("stored key: keys keep their order, and decoding returns the original 
 Deno.test("stored key: the key of a term belongs to its partition, and no client can name it", async () => {
   for (const partition of [0, 1, 255, 256, 1023]) {
     const stored = termKeyOf(partition);
-    assertEquals([isTermKey(stored), partitionOf(stored, 1024), readStoredKey(stored)], [
-      true,
-      partition,
-      null,
-    ]);
+    assertEquals(
+      [isTermKey(stored), partitionOf(stored, 1024), readStoredKey(stored)],
+      [true, partition, null],
+    );
     assert(!isTermKey(storedKeyOf(stored)) && !isTermKey(storedKeyOf(stored.subarray(0, 4))));
   }
   assertEquals(

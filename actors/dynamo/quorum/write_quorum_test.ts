@@ -44,9 +44,8 @@ function countsLikeTheModel(make: Make) {
       assertEquals(failure.definite, noneKept);
       assertEquals([failure.answered, failure.needed], [good, needed]);
       assertEquals(failure.code === "timeout", !quorum.impossible());
-      const busy = all.filter((answer) =>
-        !answer.ok && answer.definite && answer.code === "overloaded"
-      ).length;
+      const busy =
+        all.filter((answer) => !answer.ok && answer.definite && answer.code === "overloaded").length;
       const wouldDo = good + busy + (REPLICAS.length - first.size) >= needed;
       assertEquals(failure.code === "overloaded", quorum.impossible() && wouldDo);
       if (failure.code === "ring-changing") assert(failure.definite);

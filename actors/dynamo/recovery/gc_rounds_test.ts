@@ -58,11 +58,10 @@ Deno.test("tombstone collection: collections are numbered; a node saves the numb
   const announcing = rounds.announce(4);
   assertEquals([rounds.announced, saved[0]?.announced], [0, 4]);
   assert(await announcing);
-  assertEquals([await rounds.announce(4), await rounds.announce(3), await rounds.seal(4)], [
-    false,
-    false,
-    false,
-  ]);
+  assertEquals(
+    [await rounds.announce(4), await rounds.announce(3), await rounds.seal(4)],
+    [false, false, false],
+  );
   assert(await rounds.announce(5));
   assert(!await rounds.close(4), "a later round has begun");
   assert(await rounds.close(5) && await rounds.seal(5));

@@ -82,9 +82,11 @@ Deno.test("trust in the data directory: a node on an outdated copy stops voting,
     assertEquals(trustAfter(older, { kind: "voteRestored" }), { ...nothing, mayVote: true });
     const checked = after(older, { kind: "storeChecked", missing: "any", outdated: [4] });
     assertEquals(decideTrust(checked), { ...nothing, outdated: [4], isConfirmed: true });
-    const rest: TrustEvent[] = [{ kind: "learnedRounds" }, { kind: "outdated", partitions: [] }, {
-      kind: "backfilled",
-    }];
+    const rest: TrustEvent[] = [
+      { kind: "learnedRounds" },
+      { kind: "outdated", partitions: [] },
+      { kind: "backfilled" },
+    ];
     assertEquals(trustAfter(checked, ...rest), { ...decideTrust(CONFIRMED), mayVote: false });
   }
 });
@@ -184,10 +186,11 @@ Deno.test("trust in the data directory: if saving the state fails, the next even
 Deno.test("trust in the data directory: if the node cannot save that all members have accepted its moved directory, it tries again", async () => {
   let tries = 0;
   const settle = () => ++tries === 1 ? Promise.reject(new Error("full")) : Promise.resolve();
-  const trust = new JournalTrustKeeper({ ...CONFIRMED, isCopy: true, acceptedBy: [] }, {
-    setAll: () => Promise.resolve(),
-    settle,
-  }, () => {});
+  const trust = new JournalTrustKeeper(
+    { ...CONFIRMED, isCopy: true, acceptedBy: [] },
+    { setAll: () => Promise.resolve(), settle },
+    () => {},
+  );
   const states = [];
   for (const event of [COMPARED, accepted("other"), COMPARED, COMPARED]) {
     await trust.note(event);

@@ -151,10 +151,10 @@ Deno.test("ring change: if a cancel leaves two copies in one zone, a join is sta
   const copying = begin(two, { kind: "replace", id: id(1), member: member(6) });
   const settling = nextRing(copying, reports(copying, () => true))!;
   const joined = begin(finish(cancelled(settling)!), { kind: "join", member: member(4) });
-  assertEquals([ids(joined.members.filter(({ isStaged }) => isStaged)), isColocated(joined)], [
-    [id(4)],
-    true,
-  ]);
+  assertEquals(
+    [ids(joined.members.filter(({ isStaged }) => isStaged)), isColocated(joined)],
+    [[id(4)], true],
+  );
   const spread = rebalanced(joined);
   assertEquals([fewestCopies(spread), isColocated(spread)], [3, false]);
 });

@@ -119,11 +119,11 @@ Deno.test("ring change: when a change begins, the ring records which members are
   ];
   for (const [change, joining, leaving, gone] of changes) {
     const begun = apply(ring, change).begun.change!;
-    assertEquals([begun.joining, begun.leaving, begun.gone], [
-      joining ? [joining] : [],
-      leaving ? [leaving] : [],
-      gone,
-    ], change.kind);
+    assertEquals(
+      [begun.joining, begun.leaving, begun.gone],
+      [joining ? [joining] : [], leaving ? [leaving] : [], gone],
+      change.kind,
+    );
   }
 });
 

@@ -92,10 +92,10 @@ Deno.test("ring: `checkRing` names the fault of an invalid ring", () => {
   const two: Ring = { ...sound, members: [member(1), member(2)], owners: [[0, 1], [1, 0]] };
   assertEquals([checkRing(sound), checkRing(two)], [null, null]);
   const former = Array.from({ length: LIMITS.removedMembers }, (_, i) => id(100 + i));
-  const extremes = [{ ...member(1), address: "a".repeat(256), weight: 0.001 }, {
-    ...member(2),
-    weight: 1000,
-  }];
+  const extremes = [
+    { ...member(1), address: "a".repeat(256), weight: 0.001 },
+    { ...member(2), weight: 1000 },
+  ];
   assertEquals(checkRing({ ...two, members: extremes, removed: former }), null);
   const wrong: [Partial<Ring>, string][] = [
     [{ clusterId: "x" }, "cluster id"],

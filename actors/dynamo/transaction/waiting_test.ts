@@ -18,12 +18,10 @@ Deno.test("only an older transaction aborts the holder of a key", () => {
 Deno.test("a hold delays only younger writes, so neither the reader nor a writer can starve", () => {
   const yields = (change: AtomicChange, arrivedUs: number) => yieldsToHold(change, arrivedUs, aged(5));
   assertEquals([yields(ADD, 6), yields(prepare(6), 0)], [true, true]);
-  assertEquals([yields(ADD, 4), yields(prepare(4), 9), yields(READ, 9), yields(FINISH, 9)], [
-    false,
-    false,
-    false,
-    false,
-  ]);
+  assertEquals(
+    [yields(ADD, 4), yields(prepare(4), 9), yields(READ, 9), yields(FINISH, 9)],
+    [false, false, false, false],
+  );
 });
 
 Deno.test("a batch runs finishes, then reads, then single changes in their order, then prepares from the oldest on", () => {

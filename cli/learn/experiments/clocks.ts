@@ -41,8 +41,10 @@ export const clocks = experiment({
       async (lab) => {
         lab.world.clock("node2").skewMs = -1_000 * slow;
         const [ann, bob] = [await lab.person("Ann", 0), await lab.person("Bob", 1)];
-        await lab.step("Ann lives in Oslo. She writes that at node1.", async () =>
-          void await ann.set("city", "Oslo"));
+        await lab.step(
+          "Ann lives in Oslo. She writes that at node1.",
+          async () => void await ann.set("city", "Oslo"),
+        );
         await lab.cluster.sleep(1_000);
         await lab.step(
           "One second later, Bob reads it at node2. He writes there that Ann has moved to Rome.",

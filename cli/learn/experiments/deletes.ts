@@ -54,10 +54,10 @@ export const deletes = experiment({
   play: (_settings, seed) =>
     compare(
       seed,
-      [{ title: "after some time", internals: SOON, substitute: collectByAge }, {
-        title: "when all owners have them",
-        internals: SOON,
-      }],
+      [
+        { title: "after some time", internals: SOON, substitute: collectByAge },
+        { title: "when all owners have them", internals: SOON },
+      ],
       async (lab) => {
         // The other nodes must be able to collect the tombstone while one owner is down. So the owner to kill is
         // neither the collection leader nor the first owner, which lists the key for collection.

@@ -35,11 +35,14 @@ export const repair = experiment({
   play: (settings, seed) =>
     compare(
       seed,
-      [{ title: "no repair", ...NO_REPAIR }, {
-        title: settings.without ? `denamo without ${settings.without}` : "denamo",
-        ...without(settings.without),
-        internals: { tuning: { missedKeysBytes: 0 } },
-      }],
+      [
+        { title: "no repair", ...NO_REPAIR },
+        {
+          title: settings.without ? `denamo without ${settings.without}` : "denamo",
+          ...without(settings.without),
+          internals: { tuning: { missedKeysBytes: 0 } },
+        },
+      ],
       async (lab) => {
         lab.namesKeys = true;
         const ann = await lab.person("Ann", 0);

@@ -85,10 +85,10 @@ export const unique = experiment({
   play: (_settings, seed) =>
     compare(
       seed,
-      [{ title: "a leader without terms", substitute: ignoreTerms }, {
-        title: "a leader with terms",
-        showsTerms: true,
-      }],
+      [
+        { title: "a leader without terms", substitute: ignoreTerms },
+        { title: "a leader with terms", showsTerms: true },
+      ],
       async (lab) => {
         const [leader, next] = await lab.ownersOf(NAME) as [number, number];
         const [ann, bob] = [await lab.person("Ann", leader), await lab.person("Bob", next)];

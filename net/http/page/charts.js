@@ -27,8 +27,9 @@ const CHARTS = [
     lines: ["reads", "writes", "failures"],
     unit: perSecond,
     value: ({ reads, writes, failures }) => `${number(reads + writes + failures)} per second`,
-    meaning: ({ reads, writes, failures }) =>
-      html`<i class="line" /> ${number(reads)} reads <i class="line dashed" /> ${number(writes)} writes
+    meaning: (
+      { reads, writes, failures },
+    ) => html`<i class="line" /> ${number(reads)} reads <i class="line dashed" /> ${number(writes)} writes
         <i class="line failed" /> ${number(failures)} failures`,
   },
   {
@@ -177,13 +178,11 @@ export function Charts({ samples, news, marks, overview, asOf }) {
           </div>
         `}
         <div class="choice" role="group" aria-label="Time range">
-          ${RANGES.map((rangeMinutes) =>
-            html`
-              <button aria-pressed=${chosen === null && rangeMinutes === minutes} onClick=${() =>
-                choose(rangeMinutes)}>
-                ${rangeMinutes < 60 ? `${rangeMinutes} min` : `${rangeMinutes / 60} h`}</button>
-            `
-          )}
+          ${RANGES.map((rangeMinutes) => html`
+            <button aria-pressed=${chosen === null && rangeMinutes === minutes} onClick=${() =>
+              choose(rangeMinutes)}>
+              ${rangeMinutes < 60 ? `${rangeMinutes} min` : `${rangeMinutes / 60} h`}</button>
+          `)}
         </div>
       </header>
       <div class="grid" onPointerEnter=${({ pointerType }) => setHovered(pointerType === "mouse")}

@@ -162,19 +162,15 @@ function Group({ group: { problems, message, steps }, nowMs, alive, markOf, onPl
         <span class="fold">${steps.length > 0 ? "What to do" : "Details"}</span></summary>
         <ul class="help">
         ${others.map((problem) => html`<li>${textOf(problem)}</li>`)}
-        ${steps.map(({ purpose, commands }) =>
-          html`
-            <li key=${purpose}>${sentence(purpose).replace(/\.$/, ":")}
-              ${commands.map(({ command, subject }) =>
-                html`
-                  <p key=${`${subject} ${command}`}>
-                    ${problems.length > 1 &&
-                      html`<${Subject} address=${subject} mark=${markOf.get(subject)} />`}
-                    <${Help} ...${{ command, onPlan }} /></p>
-                `
-              )}</li>
-          `
-        )}
+        ${steps.map(({ purpose, commands }) => html`
+          <li key=${purpose}>${sentence(purpose).replace(/\.$/, ":")}
+            ${commands.map(({ command, subject }) => html`
+              <p key=${`${subject} ${command}`}>
+                ${problems.length > 1 &&
+                  html`<${Subject} address=${subject} mark=${markOf.get(subject)} />`}
+                <${Help} ...${{ command, onPlan }} /></p>
+            `)}</li>
+        `)}
       </ul>
       </details>
     </li>
@@ -218,8 +214,8 @@ export function Command({ text }) {
   };
   return html`<span class="command"><code>${text}</code>
     <button class="plain" onClick=${copy} aria-label=${`Copy: ${text}`}>${
-    isCopied ? "Copied" : "Copy"
-  }</button></span>`;
+      isCopied ? "Copied" : "Copy"
+    }</button></span>`;
 }
 
 function Staged({ members }) {

@@ -31,15 +31,13 @@ export function Incompatibilities({ members, asOf }) {
         ${members.some(({ summary }) => summary === null) &&
           " Members that do not report are not included."}</p>
       <ol>
-        ${shown.map(({ id, command, reason, count }) =>
-          html`
-            <li key=${id}>
-              <code>${command}</code>
-              <span>${OUTCOMES[reason]}</span>
-              <span class="figure">${number(count)}</span>
-            </li>
-          `
-        )}
+        ${shown.map(({ id, command, reason, count }) => html`
+          <li key=${id}>
+            <code>${command}</code>
+            <span>${OUTCOMES[reason]}</span>
+            <span class="figure">${number(count)}</span>
+          </li>
+        `)}
       </ol>
       ${more}
     </section>

@@ -77,10 +77,8 @@ function Listing({ prefix, onFind }) {
   return html`
     <div class="listing">
       <ul>
-        ${names.map((name) =>
-          html`<li><button class="plain" onClick=${() => onFind({ name, database: 0 })}>
-            <code>${escaped(name)}</code></button></li>`
-        )}
+        ${names.map((name) => html`<li><button class="plain" onClick=${() => onFind({ name, database: 0 })}>
+            <code>${escaped(name)}</code></button></li>`)}
       </ul>
       ${isEmpty && html`<p>No keys were found with this prefix.</p>`}
       ${!isComplete &&
@@ -133,9 +131,9 @@ function Read({ read: { values, sloppy, error }, onKeep }) {
       <strong>${values.length} values were written concurrently.</strong>
       ${keep && " Choose the one to keep, or let your application merge them."}
       ${
-      !isComparable &&
-      html`${" "}They are too long to compare here. <code>denamo get</code> prints them in full.`
-    }</p>`}
+        !isComparable &&
+        html`${" "}They are too long to compare here. <code>denamo get</code> prints them in full.`
+      }</p>`}
     <div class="values">
       ${values.map((value) => html`<${Value} value=${value} onKeep=${keep} />`)}
     </div>

@@ -28,12 +28,11 @@ const COLUMNS = [
     name: "Disk",
     meaning: "Disk usage, including other programs",
     figure: ({ summary: { freeBytes, totalBytes } }) => totalBytes ? 1 - freeBytes / totalBytes : null,
-    text: (share, { freeBytes, totalBytes }) =>
-      html`
-        <span class=${share > FULL_SHARE ? "disk warning" : "disk"} title=${`${size(freeBytes)} free`}>
-          <span class="gauge"><span style=${{ width: `${100 * share}%` }} /></span>
-          ${Math.round(100 * share)} % <small>of ${size(totalBytes)}</small></span>
-      `,
+    text: (share, { freeBytes, totalBytes }) => html`
+      <span class=${share > FULL_SHARE ? "disk warning" : "disk"} title=${`${size(freeBytes)} free`}>
+        <span class="gauge"><span style=${{ width: `${100 * share}%` }} /></span>
+        ${Math.round(100 * share)} % <small>of ${size(totalBytes)}</small></span>
+    `,
   },
   {
     name: "Requests/s",
@@ -90,22 +89,18 @@ export function Members({ overview, asOf, marks, pointed, onPoint, plan, canChan
       <table>
         <thead><tr>
           <th scope="col">Member</th><th scope="col">State</th>
-          ${COLUMNS.map(({ name, meaning }, column) =>
-            html`
-              <th scope="col" class="figure" title=${meaning}
-                aria-sort=${order.column !== column ? "none" : order.isUp ? "ascending" : "descending"}>
-                <button class="plain" onClick=${() => sortBy(column)}>${name}</button></th>
-            `
-          )}
+          ${COLUMNS.map(({ name, meaning }, column) => html`
+            <th scope="col" class="figure" title=${meaning}
+              aria-sort=${order.column !== column ? "none" : order.isUp ? "ascending" : "descending"}>
+              <button class="plain" onClick=${() => sortBy(column)}>${name}</button></th>
+          `)}
           <td></td>
         </tr></thead>
         <tbody>
-          ${shown.map((member) =>
-            html`
-              <${Row} key=${member.id} mark=${marks.get(member.id)}
-                ...${{ member, version, asOf, pointed, onPoint, onPlan: canChange && onPlan }} />
-            `
-          )}
+          ${shown.map((member) => html`
+            <${Row} key=${member.id} mark=${marks.get(member.id)}
+              ...${{ member, version, asOf, pointed, onPoint, onPlan: canChange && onPlan }} />
+          `)}
         </tbody>
       </table>
       ${found.length === 0 && html`<p>No member has “${wanted}” in its address or zone.</p>`}

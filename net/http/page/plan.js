@@ -116,13 +116,11 @@ export function Plan({ plan, overview: { members, emptyNode }, onPlan }) {
       <h3 id="plan">${title}</h3>
       ${kind !== "join" && !isMachine && html`
         <fieldset><legend>Choose an action</legend>
-          ${Object.entries(KINDS).filter(([, { name }]) => name).map(([choice, { name, meaning }]) =>
-            html`
-              <label><input type="radio" name="kind" checked=${choice === kind}
-                onChange=${() =>
-                  onPlan({ kind: choice, member })} /> <span><b>${name}.</b> ${meaning}</span></label>
-            `
-          )}
+          ${Object.entries(KINDS).filter(([, { name }]) => name).map(([choice, { name, meaning }]) => html`
+            <label><input type="radio" name="kind" checked=${choice === kind}
+              onChange=${() =>
+                onPlan({ kind: choice, member })} /> <span><b>${name}.</b> ${meaning}</span></label>
+          `)}
         </fieldset>
       `}
       ${needsNode && html`

@@ -56,12 +56,10 @@ export function Replicas({ place: { partition, replicas }, marks, onPoint }) {
     <p>Partition ${partition}. ${replicasInWords(replicas)}
       ${fresh.includes(false) && " The next read repairs the stale replicas."}</p>
     <ol class="replicas">
-      ${replicas.map((replica, index) =>
-        html`
-          <${Replica} key=${replica.node} isFresh=${fresh[index]} mark=${marks.get(replica.node)}
-            ...${{ replica, onPoint }} />
-        `
-      )}
+      ${replicas.map((replica, index) => html`
+        <${Replica} key=${replica.node} isFresh=${fresh[index]} mark=${marks.get(replica.node)}
+          ...${{ replica, onPoint }} />
+      `)}
     </ol>
   `;
 }

@@ -154,12 +154,10 @@ function Labels({ ring: { members }, arcs, angles, marks, away, pointed, isSmall
   const shown = members.filter(({ id }) => angles.has(id) && (isSmall || away.has(id) || id === pointed));
   const zones = isSmall ? [] : zonesOf(arcs, members);
   return [
-    ...zones.map((zone) =>
-      html`
-        <path key=${zone.zone} class="zone" d=${bandPath(zone, { inner: 201, outer: 202.5 })} />
-        ${label(zone.zone, middle(zone), "small")}
-      `
-    ),
+    ...zones.map((zone) => html`
+      <path key=${zone.zone} class="zone" d=${bandPath(zone, { inner: 201, outer: 202.5 })} />
+      ${label(zone.zone, middle(zone), "small")}
+    `),
     ...shown.map(({ id, address }) =>
       label(marks.get(id).letter || address.replace(/:\d+$/, ""), angles.get(id), "letter")
     ),
@@ -235,10 +233,10 @@ function Amounts({ chords, angles, radius }) {
       : `${size(total(some))} ${kind === "plan" ? "" : "left"}`;
     return html`<text class="amount" x=${x} y=${y}>${text}</text>
       ${
-      (isNew || kind === "hint") && html`
-        <text class="amount" x=${x} y=${y + 15}>${isNew ? newcomers : `${size(total(some))} wait`}</text>
-      `
-    }`;
+        (isNew || kind === "hint") && html`
+          <text class="amount" x=${x} y=${y + 15}>${isNew ? newcomers : `${size(total(some))} wait`}</text>
+        `
+      }`;
   });
 }
 

@@ -106,8 +106,8 @@ function Request({ steps, index, markOf }) {
   ).join(" ");
   const line = html`<strong>${duration(whole.durationMs)}</strong> ${name} at ${whole.node},
     ${" "}${clock(whole.startMs)}${
-    whole.error !== null && html`, <span class="error">${whole.error}</span>`
-  }`;
+      whole.error !== null && html`, <span class="error">${whole.error}</span>`
+    }`;
   if (steps.length === 1) return html`<p class="request">${line}</p>`;
   return html`
     <details open=${index === 0}>

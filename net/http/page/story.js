@@ -28,13 +28,11 @@ export function Story({ news, sinceMs, asOf }) {
       ${news.length === 0 && html`<p>No events since ${clock(sinceMs, false)}.</p>`}
       ${news.length > 0 && found.length === 0 && html`<p>No event contains “${wanted}”.</p>`}
       <ol>
-        ${shown.map(({ atMs, isGood, text }) =>
-          html`
-            <li key=${`${atMs} ${text}`} class=${TONES.get(isGood)}>
-              <time datetime=${new Date(atMs).toISOString()}>${clock(atMs)}</time>
-              <span aria-hidden="true">${SYMBOLS.get(isGood)}</span> ${sentence(text)}</li>
-          `
-        )}
+        ${shown.map(({ atMs, isGood, text }) => html`
+          <li key=${`${atMs} ${text}`} class=${TONES.get(isGood)}>
+            <time datetime=${new Date(atMs).toISOString()}>${clock(atMs)}</time>
+            <span aria-hidden="true">${SYMBOLS.get(isGood)}</span> ${sentence(text)}</li>
+        `)}
       </ol>
       ${more}
     </section>

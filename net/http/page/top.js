@@ -88,12 +88,11 @@ function Samples({ report, error, onFind }) {
 
 /** A table of keys, tags or users. If `onFind` is given, a click on a name looks it up. */
 function Ranking({ title, rows, total, order, setOrder, onFind }) {
-  const sorter = (rate, label) =>
-    html`
-      <th class="figure" aria-sort=${order === rate ? "descending" : "none"}>
-        <button class="plain" onClick=${() => setOrder(rate)}>${label}</button>
-      </th>
-    `;
+  const sorter = (rate, label) => html`
+    <th class="figure" aria-sort=${order === rate ? "descending" : "none"}>
+      <button class="plain" onClick=${() => setOrder(rate)}>${label}</button>
+    </th>
+  `;
   const nameOf = ({ name, database = 0 }) => {
     const text = html`<code class="name">${reescaped(name)}</code>${
       database > 0 && ` (${databaseInWords(database)})`
@@ -114,17 +113,15 @@ function Ranking({ title, rows, total, order, setOrder, onFind }) {
         </tr>
       </thead>
       <tbody>
-        ${rows.toSorted((a, b) => b[order] - a[order]).slice(0, ROWS).map((row) =>
-          html`
-            <tr key=${`${row.database} ${row.name}`}>
-              <th scope="row">${nameOf(row)}</th>
-              <td class="figure">${number(row.callsPerS)}</td>
-              <td class="figure">${size(Math.round(row.bytesPerS))}</td>
-              <td class="figure">${(100 * row[order] / (total[order] || 1)).toFixed(1)}%</td>
-              <td class="figure">${number(row.failedPerS)}</td>
-            </tr>
-          `
-        )}
+        ${rows.toSorted((a, b) => b[order] - a[order]).slice(0, ROWS).map((row) => html`
+          <tr key=${`${row.database} ${row.name}`}>
+            <th scope="row">${nameOf(row)}</th>
+            <td class="figure">${number(row.callsPerS)}</td>
+            <td class="figure">${size(Math.round(row.bytesPerS))}</td>
+            <td class="figure">${(100 * row[order] / (total[order] || 1)).toFixed(1)}%</td>
+            <td class="figure">${number(row.failedPerS)}</td>
+          </tr>
+        `)}
       </tbody>
     </table>
   `;
@@ -140,17 +137,15 @@ function Slowest({ calls }) {
         </tr>
       </thead>
       <tbody>
-        ${calls.map(({ command, key, user, member, cause, durationMs, ageMs }) =>
-          html`
-            <tr>
-              <th scope="row"><code class="name">${command} ${reescaped(key)}</code>${user &&
-                ` by ${user}`} at ${member}</th>
-              <td class="figure">${cause}</td>
-              <td class="figure">${duration(durationMs)}</td>
-              <td class="figure">${duration(ageMs)}</td>
-            </tr>
-          `
-        )}
+        ${calls.map(({ command, key, user, member, cause, durationMs, ageMs }) => html`
+          <tr>
+            <th scope="row"><code class="name">${command} ${reescaped(key)}</code>${user &&
+              ` by ${user}`} at ${member}</th>
+            <td class="figure">${cause}</td>
+            <td class="figure">${duration(durationMs)}</td>
+            <td class="figure">${duration(ageMs)}</td>
+          </tr>
+        `)}
       </tbody>
     </table>
   `;

@@ -88,10 +88,9 @@ Deno.test("many different transactions take a limited number of names, and hide 
   for (let i = 0; i < 1_000; i++) incompatibilities.add("not-isolated", `T${i}`);
   incompatibilities.add("unsupported", "XADD");
   const list = incompatibilities.list();
-  assertEquals([list.length, list[0]!.command, list.at(-1)!.command], [
-    MAX_INCOMPATIBILITIES + 1,
-    "other",
-    "XADD",
-  ]);
+  assertEquals(
+    [list.length, list[0]!.command, list.at(-1)!.command],
+    [MAX_INCOMPATIBILITIES + 1, "other", "XADD"],
+  );
   assertEquals(list.reduce((sum, { count }) => sum + count, 0), 1_001);
 });

@@ -231,11 +231,10 @@ Deno.test("FLUSHDB deletes more keys than a page has, and ends although other cl
     for (; !isFlushed; rounds++) {
       await send(writer, `SELECT 3|SET new${rounds} v|SELECT 0|SET safe${rounds} v`);
     }
-    assertEquals([await flushed, await client.ask("KEYS old*"), await writer.ask("DBSIZE")], [
-      "OK",
-      [],
-      rounds,
-    ]);
+    assertEquals(
+      [await flushed, await client.ask("KEYS old*"), await writer.ask("DBSIZE")],
+      ["OK", [], rounds],
+    );
     assert(rounds > 1);
   }));
 

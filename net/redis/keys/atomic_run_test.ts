@@ -127,11 +127,10 @@ Deno.test("a script's messages are sent once, in order, and only after its commi
     assertEquals(await listener.read(), ["message", "c", "first"]);
     assertEquals(await reader.ask("MGET a other"), ["1", "1"]);
     await executed;
-    assertEquals([await listener.read(), await listener.read()], [["message", "c", "1"], [
-      "message",
-      "c",
-      "last",
-    ]]);
+    assertEquals(
+      [await listener.read(), await listener.read()],
+      [["message", "c", "1"], ["message", "c", "last"]],
+    );
     await last(client, "WATCH a|INCR a|MULTI|PUBLISH c never|INCR b|EXEC");
     assertEquals(await run(client, "return redis.call('publish', 'c', 'end')"), 0);
     assertEquals(await listener.read(), ["message", "c", "end"]);

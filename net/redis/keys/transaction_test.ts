@@ -136,10 +136,12 @@ Deno.test("EXEC runs only if the watched key has not changed since the first WAT
       ["SET k 1", "INCR k", "EXEC|DISCARD", false],
     ];
     // The transaction writes only the watched key, also another one, only another one, or runs a function.
-    const bodies = [["k", "SET k new"], ["k", "MSET k new j 1"], ["j", "SET j new"], [
-      "k",
-      "RENAME source k",
-    ]];
+    const bodies = [
+      ["k", "SET k new"],
+      ["k", "MSET k new j 1"],
+      ["j", "SET j new"],
+      ["k", "RENAME source k"],
+    ];
     for (const [written, body] of bodies) {
       for (const [before, meanwhile, then, runs] of cases) {
         await say(

@@ -29,7 +29,8 @@ type CFunction =
     | "rawgeti"
     | "rawset"
     | "rawseti"
-    | "replace"}`
+    | "replace"
+  }`
   | `lua_${"settop" | "type" | "gc"}`
   | `lua_push${"boolean" | "cclosure" | "lightuserdata" | "lstring" | "nil" | "number" | "value"}`
   | `lua_to${"boolean" | "cfunction" | "lstring" | "number"}`

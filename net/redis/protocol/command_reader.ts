@@ -252,7 +252,7 @@ export class CommandReader {
     const end = this.#bytes.subarray(0, this.#end).indexOf(LF, this.#at);
     if (
       (end < 0 ? this.#end : end) - this.#at >
-        (this.isTrusted ? INLINE_BYTES : UNAUTHENTICATED_ARGUMENT_BYTES)
+      (this.isTrusted ? INLINE_BYTES : UNAUTHENTICATED_ARGUMENT_BYTES)
     ) {
       throw new ProtocolError("too big inline request");
     }

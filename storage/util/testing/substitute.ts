@@ -180,8 +180,8 @@ function writeImportMap(): string {
     const cases = [...new Set(names)].map((name) =>
       `if (_name === "${name}") return void (${name} = _value);`
     );
-    const copy = source.replaceAll(/(?<=(?:from |import\(|import )")\.[^"]+/g, (path) =>
-      new URL(path, url).href) +
+    const copy =
+      source.replaceAll(/(?<=(?:from |import\(|import )")\.[^"]+/g, (path) => new URL(path, url).href) +
       `export function ${ASSIGN}(_name, _value) { ${cases.join(" ")} ` +
       `throw new Error(_name + " is not an exported function or class"); }\n`;
     imports[url.href] =

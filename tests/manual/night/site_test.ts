@@ -101,10 +101,11 @@ async function testManual(test: Deno.TestContext, visitor: Visitor): Promise<voi
     });
   }
   await test.step("the search finds the protocol, the format, and the singular of a plural", async () => {
-    const targets = [["native protocol", "PROTOCOL"], ["byte by byte", "FORMAT"], [
-      "TTLs",
-      "develop/",
-    ]] as const;
+    const targets = [
+      ["native protocol", "PROTOCOL"],
+      ["byte by byte", "FORMAT"],
+      ["TTLs", "develop/"],
+    ] as const;
     for (const [words, target] of targets) {
       await visitor.open("");
       await visitor.search(words);

@@ -157,11 +157,11 @@ export class Student {
       [switchAntiEntropy(random.chance(0.5))],
       [{ kind: random.pick(["put", "get", "delete", "increment"] as const), who, key: "visits", value: "1" }],
       [{ kind: "show", key: random.pick([CART, "visits"]) }],
-      [random.pick<VisitorAction>([{ kind: "add" }, { kind: "remove", node }, {
-        kind: "crash",
-        node,
-        actor: "replica_store",
-      }])],
+      [random.pick<VisitorAction>([
+        { kind: "add" },
+        { kind: "remove", node },
+        { kind: "crash", node, actor: "replica_store" },
+      ])],
       [HEAL],
       [WAIT],
     ]);

@@ -123,11 +123,11 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
   await redis.setrange("largest", 8 * MIB - 1, "x");
   const fill = "for n = 1, ARGV[1] do redis.call('rpush', KEYS[1], string.rep('x', ARGV[2])) end";
   for (
-    const [key, count, sizeBytes] of [["over", 1, 8 * MIB - 8], ["long", 2_800, 10_000], [
-      "wide",
-      1,
-      40 * MIB,
-    ]]
+    const [key, count, sizeBytes] of [
+      ["over", 1, 8 * MIB - 8],
+      ["long", 2_800, 10_000],
+      ["wide", 1, 40 * MIB],
+    ]
   ) {
     await redis.eval(fill, 1, key!, count!, sizeBytes!);
   }
@@ -145,12 +145,15 @@ test("import --from lists what it cannot take, exits 8, and does not fetch a key
     ["import", "--from", `redis://mover${LOGIN}${source.at}`],
     world,
   );
-  assertEquals([code, JSON.parse(stdout)], [8, {
-    keys: 2,
-    sizeBytes: 8 * MIB + 1,
-    vanished: 0,
-    notCopied: 11,
-  }]);
+  assertEquals(
+    [code, JSON.parse(stdout)],
+    [8, {
+      keys: 2,
+      sizeBytes: 8 * MIB + 1,
+      vanished: 0,
+      notCopied: 11,
+    }],
+  );
   const listed = stderr.trim().split("\n").map((line) => JSON.parse(line).notCopied);
   const large = "the value has more than 8388608 bytes (8 MiB)";
   assertEquals(

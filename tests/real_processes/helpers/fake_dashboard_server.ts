@@ -195,9 +195,10 @@ export class FakeDashboardServer implements AsyncDisposable {
     if (values !== undefined) {
       return Response.json({ context: "00", values }, { status: values.length > 1 ? 300 : 200 });
     }
-    return Response.json({ error: { code: "not-found", message: "the key does not exist" } }, {
-      status: 404,
-    });
+    return Response.json(
+      { error: { code: "not-found", message: "the key does not exist" } },
+      { status: 404 },
+    );
   }
 
   #preview(kind: string, query: URLSearchParams): Response {

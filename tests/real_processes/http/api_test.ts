@@ -755,19 +755,18 @@ Deno.test("HTTP: with a secret, users log in over HTTPS, and may do what their r
     const headers = user === "" ? {} : { authorization: `Basic ${btoa(`${user}:${password}`)}` };
     return (await http.ask(path, { method, headers, client: browser } as RequestInit)).status;
   };
-  assertEquals([await ask("", "/healthz"), await ask("", "/v1/status"), await ask("bob", "/v1/status")], [
-    200,
-    401,
-    401,
-  ]);
+  assertEquals(
+    [await ask("", "/healthz"), await ask("", "/v1/status"), await ask("bob", "/v1/status")],
+    [200, 401, 401],
+  );
   assertEquals([await ask("", "/readyz"), await ask("read", "/metrics")], [200, 200]);
   assertEquals([await ask("", "/metrics"), await ask("bob", "/metrics")], [401, 401]);
   assertEquals([await ask("read", "/v1/status"), await ask("read", "/v1/partitions")], [200, 403]);
   assertEquals([await ask("read", "/v1/keys/a"), await ask("read", "/v1/keys/b")], [404, 403]);
-  assertEquals([await ask("read", "/v1/keys/a", "PUT"), await ask("read", "/v1/members/cancel", "POST")], [
-    403,
-    403,
-  ]);
+  assertEquals(
+    [await ask("read", "/v1/keys/a", "PUT"), await ask("read", "/v1/members/cancel", "POST")],
+    [403, 403],
+  );
   assertEquals([await ask("admin", "/v1/keys/a", "PUT"), await ask("admin", "/v1/partitions")], [204, 200]);
 });
 

@@ -205,10 +205,10 @@ test("dashboard: typing a key starts no scan; only the button List keys does", a
   assertEquals(requests.filter((url) => url.includes("/v1/keys")), []);
   await page.getByRole("button", { name: "List keys" }).click();
   await page.locator(".listing li").first().waitFor();
-  assertEquals([(await page.locator(".listing li").allInnerTexts()).sort(), errors], [
-    ["list:1", "list:2"],
-    [],
-  ]);
+  assertEquals(
+    [(await page.locator(".listing li").allInnerTexts()).sort(), errors],
+    [["list:1", "list:2"], []],
+  );
 });
 
 test("dashboard: it shows no plan for a change that would be refused, or would do nothing", async () => {

@@ -204,10 +204,11 @@ test("dashboard: a Redis collection is a table of its first members, and stays a
   const many = Array.from({ length: 5_000 }, (_, n) => [`player ${n}`, n / 2]);
   const zsetWith = (members: typeof many) =>
     readCollection("zset", [[{ base64: "/wA=" }, "-inf"], ...members]);
-  const hash = readCollection("hash", [["__proto__", "<b>bold</b>"], ["name", "Ann"], [
-    "story",
-    "word ".repeat(99),
-  ]]);
+  const hash = readCollection("hash", [
+    ["__proto__", "<b>bold</b>"],
+    ["name", "Ann"],
+    ["story", "word ".repeat(99)],
+  ]);
   for (const { value, contentType } of [hash, zsetWith(many)]) {
     await client.put("both", value, { contentType });
   }
@@ -233,9 +234,10 @@ test("dashboard: a Redis collection is a table of its first members, and stays a
     .click();
   await until("one value", async () => await page.locator(".values figure").count() === 1);
   const { values, contentTypes } = await client.get("short");
-  assertEquals([values.map((value) => value.toHex()), contentTypes, errors], [[zset.value.toHex()], [
-    zset.contentType,
-  ], []]);
+  assertEquals(
+    [values.map((value) => value.toHex()), contentTypes, errors],
+    [[zset.value.toHex()], [zset.contentType], []],
+  );
 });
 
 test("dashboard: hostile names of keys are shown exactly, and do nothing", async () => {

@@ -64,19 +64,19 @@ const OUTAGES: readonly Case[] = [
   // Staged members have died, or one member is cut off.
   [members(UP, DIED, DIED), { DenamoDown: "warning" }],
   [{ ...members(UP, UP, UP), ...noMajority(1) }, {}],
-  [{ ...members(UP, DIED, DIED), ...noMajority(1) }, {
-    DenamoDown: "warning",
-    DenamoMajorityDown: "critical",
-  }],
-  [{ ...members(UP, UP, DIED, DIED), ...noMajority(1), ...noMajority(2) }, {
-    DenamoDown: "warning",
-    DenamoMajorityDown: "critical",
-  }],
+  [
+    { ...members(UP, DIED, DIED), ...noMajority(1) },
+    { DenamoDown: "warning", DenamoMajorityDown: "critical" },
+  ],
+  [
+    { ...members(UP, UP, DIED, DIED), ...noMajority(1), ...noMajority(2) },
+    { DenamoDown: "warning", DenamoMajorityDown: "critical" },
+  ],
   // Two of the three survivors are staged.
-  [{ ...members(UP, UP, UP, DIED, DIED), ...noMajority(1), ...noMajority(2), ...noMajority(3) }, {
-    DenamoDown: "warning",
-    DenamoMajorityDown: "critical",
-  }],
+  [
+    { ...members(UP, UP, UP, DIED, DIED), ...noMajority(1), ...noMajority(2), ...noMajority(3) },
+    { DenamoDown: "warning", DenamoMajorityDown: "critical" },
+  ],
   [members(DIED, DIED, DIED), { DenamoDown: "warning", DenamoClusterDown: "critical" }],
   [members(DIED), { DenamoDown: "warning", DenamoClusterDown: "critical" }],
   // Service discovery has dropped the targets.

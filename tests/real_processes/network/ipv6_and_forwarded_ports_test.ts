@@ -59,9 +59,11 @@ async function forward(door: Deno.TcpListener, port: number): Promise<void> {
   for await (const outer of door) {
     const inner = await Deno.connect({ hostname: "127.0.0.1", port }).catch(() => null);
     if (inner === null) outer.close();
-    else {void Promise.allSettled([
+    else {
+      void Promise.allSettled([
         outer.readable.pipeTo(inner.writable),
         inner.readable.pipeTo(outer.writable),
-      ]);}
+      ]);
+    }
   }
 }

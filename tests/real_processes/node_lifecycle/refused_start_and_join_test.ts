@@ -98,10 +98,10 @@ Deno.test("FAULTS 48: if the configuration file is missing or wrong, the start f
   ]);
   assertEquals([missing.code, missing.out], [2, ""]);
   assertMatch(missing.err, /^denamo server: .*\/none\.json: cannot be read: /);
-  assertEquals([wrong.code, wrong.err], [
-    2,
-    `denamo server: ${broken}: prot: unknown field; did you mean port?\n`,
-  ]);
+  assertEquals(
+    [wrong.code, wrong.err],
+    [2, `denamo server: ${broken}: prot: unknown field; did you mean port?\n`],
+  );
 });
 
 Deno.test("FAULTS 48: a node does not start if one of its data files is a symbolic link", async () => {

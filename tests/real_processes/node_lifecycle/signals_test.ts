@@ -57,9 +57,12 @@ Deno.test("SIGHUP does not stop a node that has no terminal, for example after n
 Deno.test("FAULTS 65: if SIGTERM stops one of three nodes, clients that know the others see no failure", async () => {
   await using fleet = await Fleet.start();
   const [first, second, third] = fleet.addresses() as [string, string, string];
-  await using workload = new ClientWorkload([[first, second], [first, third], [first, second, third], [
-    second,
-  ]]);
+  await using workload = new ClientWorkload([
+    [first, second],
+    [first, third],
+    [first, second, third],
+    [second],
+  ]);
   await workload.progress(300);
   fleet.servers[0]!.signal("SIGTERM");
   assertEquals(await fleet.servers[0]!.ended, 0, fleet.servers[0]!.err.join("\n"));
@@ -86,10 +89,7 @@ Deno.test("a second SIGTERM ends a node at once, although a request is still ope
   await sleep(TWO_PRESSES_MS);
   assert(server.alive, "the node waits for the open request");
   server.signal("SIGTERM");
-  assertEquals([await server.ended, server.err.at(-1)], [
-    1,
-    "denamo server: terminated by a second signal",
-  ]);
+  assertEquals([await server.ended, server.err.at(-1)], [1, "denamo server: terminated by a second signal"]);
   await client.close();
   assertMatch(String(await put), /closed/);
 });

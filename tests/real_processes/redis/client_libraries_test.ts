@@ -28,10 +28,11 @@ Deno.test("ioredis and node-redis read and write; through Sentinel they go on wh
     assertEquals(await redis.set("a", "1", "EX", 1_000), "OK");
     const ttlS = await redis.ttl("a");
     assert(ttlS > 900 && ttlS <= 1_000, `the key expires in ${ttlS} s`);
-    assertEquals(await redis.pipeline().set("b", "2").get("b").del("b").exec(), [[null, "OK"], [null, "2"], [
-      null,
-      1,
-    ]]);
+    assertEquals(await redis.pipeline().set("b", "2").get("b").del("b").exec(), [
+      [null, "OK"],
+      [null, "2"],
+      [null, 1],
+    ]);
     assertEquals(await redis.multi().get("c").set("c", "3").exec(), [[null, null], [null, "OK"]]);
     assertEquals((await redis.mgetBuffer("a", "none")).map((value) => value?.toString()), ["1", undefined]);
     assertEquals(await redis.incrby("n", 5), 5);

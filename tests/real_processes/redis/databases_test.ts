@@ -40,10 +40,10 @@ Deno.test("real clients use the databases of the Redis port", async (t) => {
     async () => {
       await database0.set("key", "zero");
       await database1.mset("key", "one", "other", "one");
-      assertEquals([await database0.mget("key", "other"), await database1.get("key")], [
-        ["zero", null],
-        "one",
-      ]);
+      assertEquals(
+        [await database0.mget("key", "other"), await database1.get("key")],
+        [["zero", null], "one"],
+      );
       await database1.flushdb();
       assertEquals([await database0.keys("*"), await database1.keys("*")], [["key"], []]);
     },

@@ -69,10 +69,10 @@ Deno.test("FAULTS 74: clients with the secret can use every node; clients and no
   const foreignNode = await start(dir, { secrets: [THEIRS], seeds: [first.address] });
   await using outside = await Client.connect(foreignNode.address, { secrets: [THEIRS] });
   const { members, clusterId } = await outside.admin("clusterState", {});
-  assertEquals([members.length, clusterId === (await client.admin("clusterState", {})).clusterId], [
-    1,
-    false,
-  ]);
+  assertEquals(
+    [members.length, clusterId === (await client.admin("clusterState", {})).clusterId],
+    [1, false],
+  );
   for (const node of [foreignNode, second, first]) await node.stop();
   await Deno.remove(dir, { recursive: true });
 });

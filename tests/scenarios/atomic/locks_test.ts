@@ -92,11 +92,10 @@ for (const timeoutMs of [0, 50, 20_000]) {
       await using _ = await ann.lock("l");
       const waiters = [ann, ann, bob, bob].map((client) => failureOf(client.lock("l", { timeoutMs })));
       for (const { code, definite, isTemporary } of await Promise.all(waiters)) {
-        assertEquals({ code, definite, isTemporary }, {
-          code: "lock-held",
-          definite: true,
-          isTemporary: true,
-        });
+        assertEquals(
+          { code, definite, isTemporary },
+          { code: "lock-held", definite: true, isTemporary: true },
+        );
       }
     }));
 }
@@ -316,9 +315,12 @@ Deno.test("a key with another value is no lock, and stays as it is; a holder not
     await sleep(1_200);
     assertEquals(locks.map(({ signal }) => signal.reason?.code), ["lock-lost", "lock-lost", "lock-lost"]);
     for (const lock of locks) await lock.release();
-    assertEquals([(await client.get("set", RAW)).texts(), (await client.get("put", RAW)).values.length], [[
-      "data",
-    ], 2]);
+    assertEquals(
+      [(await client.get("set", RAW)).texts(), (await client.get("put", RAW)).values.length],
+      [[
+        "data",
+      ], 2],
+    );
   }));
 
 /** Each worker takes one lock in a loop, for `forMs`. Returns how often each has got it. */

@@ -189,9 +189,12 @@ Deno.test("changes work again after all members are restored from backups that h
       const sum = await client.increment(key);
       assert(sum === 4 || sum === 6, `${key} is ${sum}`);
       await stage.sleep(500);
-      assertEquals([await client.increment(key), (await client.get(key, { r: 3 })).texts()], [sum + 1, [
-        `${sum + 1}`,
-      ]]);
+      assertEquals(
+        [await client.increment(key), (await client.get(key, { r: 3 })).texts()],
+        [sum + 1, [
+          `${sum + 1}`,
+        ]],
+      );
     }
     assert(maxTerms(terms.slice(termsBefore)) <= 2);
   }));

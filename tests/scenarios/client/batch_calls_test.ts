@@ -55,10 +55,10 @@ Deno.test("many: keys that fail reject the call, and the error has the results o
     cluster.kill(1);
     const entries = keys.map((key) => [key, key] as const);
     const writing = await assertRejects(() => client.setMany(entries, { sloppy: false }), BatchError);
-    assertEquals([writing.results.map((result) => !(result instanceof DenamoError)), writing.definite], [
-      isUp,
-      false,
-    ]);
+    assertEquals(
+      [writing.results.map((result) => !(result instanceof DenamoError)), writing.definite],
+      [isUp, false],
+    );
     const reading = await assertRejects(() => client.getMany(keys, { sloppy: false }), BatchError<GetResult>);
     assertEquals(
       [

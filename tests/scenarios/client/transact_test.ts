@@ -92,12 +92,10 @@ Deno.test("a function that outlasts the timeout, or always loses, fails definite
     const client = await cluster.connect();
     const slow = await failureOf(client.transact((tx) => moveOne(tx).then(() => sleep(6_000))));
     const loser = await failureOf(client.transact((tx) => moveOne(tx).then(() => client.increment("a"))));
-    assertEquals([slow.code, slow.definite, loser.code, loser.definite], [
-      "timeout",
-      true,
-      "overloaded",
-      true,
-    ]);
+    assertEquals(
+      [slow.code, slow.definite, loser.code, loser.definite],
+      ["timeout", true, "overloaded", true],
+    );
     assertEquals((await client.get("b")).exists, false);
   }));
 

@@ -95,11 +95,10 @@ Deno.test("without the cluster's time, the Redis port serves only values without
     for (const command of [...ofMany, ...ofKey.map((name) => `${name} {t}session`)]) {
       assertMatch(`${command}: ${await ask(command)}`, NO_TIME);
     }
-    assertEquals([await ask("GET {t}kept"), await ask("KEYS *kept"), await ask("INCR new")], [
-      "v",
-      "{t}kept",
-      "1",
-    ]);
+    assertEquals(
+      [await ask("GET {t}kept"), await ask("KEYS *kept"), await ask("INCR new")],
+      ["v", "{t}kept", "1"],
+    );
   }));
 
 Deno.test("without the cluster's time, no increment is added to an expired counter and lost with it (seeds 9403036, 9406265)", () =>

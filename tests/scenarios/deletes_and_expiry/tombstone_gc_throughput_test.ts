@@ -158,10 +158,10 @@ Deno.test("status names the member that has stalled tombstone collection", () =>
     assertMatch((await problemsOf(stage)).get("collection-behind") ?? "", /stalled: .* down.*:3002/);
     await stage.cluster.start(1);
     await stage.sleep(360_000);
-    assertEquals([(await problemsOf(stage)).has("collection-behind"), (await tombstonesOf(stage)).known], [
-      false,
-      0,
-    ]);
+    assertEquals(
+      [(await problemsOf(stage)).has("collection-behind"), (await tombstonesOf(stage)).known],
+      [false, 0],
+    );
   }));
 
 Deno.test("status reports that expiry is behind, until it has caught up", () =>

@@ -215,10 +215,10 @@ for (const engine of ["lsm", "bitcask"] as const) {
       const { incomplete } = await scenario.storeOf(A);
       await scenario.restart(A);
       await sleep(3_000);
-      assertEquals([(await scenario.storeOf(A)).incomplete, await scenario.countFailedReads()], [
-        incomplete,
-        before,
-      ]);
+      assertEquals(
+        [(await scenario.storeOf(A)).incomplete, await scenario.countFailedReads()],
+        [incomplete, before],
+      );
       await cluster.start(C);
       await scenario.check();
     }, 64));

@@ -223,16 +223,20 @@ testWithSubstitutes(
       const { cluster: name } = await client.admin("clusterState", {});
       const member = await startOutsider(stage);
       asked.length = 0;
-      const outcome = await client.admin("admit", {
-        ...{
-          member,
-          cluster: name,
-          partitions: 16,
-          n: 3,
-          hash: "crc16-slots",
-          holdsData: false,
+      const outcome = await client.admin(
+        "admit",
+        {
+          ...{
+            member,
+            cluster: name,
+            partitions: 16,
+            n: 3,
+            hash: "crc16-slots",
+            holdsData: false,
+          },
         },
-      }, { timeoutMs: 8_000 }).catch((error: Error) => error);
+        { timeoutMs: 8_000 },
+      ).catch((error: Error) => error);
       assertMatch(JSON.stringify(outcome), /these members did not vote: node3.invalid:3003/);
       assert(asked.includes(cluster.node(0).id) && !asked.includes(cluster.node(2).id));
       cluster.kill(2, { power: true });

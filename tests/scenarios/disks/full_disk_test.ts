@@ -133,9 +133,11 @@ for (const reserveBytes of [RESERVE_BYTES, 0]) {
         for (const index of [0, 1, 2]) fill(stage, index);
         await cluster.start(3);
         const candidate = await cluster.connect({ to: [3] });
-        const joined = await candidate.admin("join", { known: cluster.node(0).address }, {
-          timeoutMs: 30_000,
-        })
+        const joined = await candidate.admin(
+          "join",
+          { known: cluster.node(0).address },
+          { timeoutMs: 30_000 },
+        )
           .catch((error: Error) => ({ ok: false, message: error.message }));
         assertEquals(joined.ok, reserveBytes > 0, JSON.stringify(joined));
         if (!joined.ok) return;

@@ -105,10 +105,10 @@ Deno.test("a member that is removed while it is down is not logged as being back
     assert((await client.admin("forceRemove", { ids: [id], alive: false }, { timeoutMs: 40_000 })).ok);
     await sleep(30_000);
     const messages = lines.map(({ message }) => message);
-    assertEquals([messages.includes("a member is missing"), messages.includes("a missing member is back")], [
-      true,
-      false,
-    ]);
+    assertEquals(
+      [messages.includes("a member is missing"), messages.includes("a missing member is back")],
+      [true, false],
+    );
   });
 });
 

@@ -20,11 +20,15 @@ testWithSubstitutes(
       await counter.increment("count");
       world.pauseNode(nodeName(leader));
       // A real kernel goes on taking megabytes for a process that hangs.
-      substituteMethod(SimulatedStream.prototype, "write", (write) =>
-        function (this: SimulatedStream, bytes) {
-          const isHung = this.parts.flow.to === nodeName(leader);
-          return isHung ? sleep(2).then(() => bytes.length) : write.call(this, bytes);
-        });
+      substituteMethod(
+        SimulatedStream.prototype,
+        "write",
+        (write) =>
+          function (this: SimulatedStream, bytes) {
+            const isHung = this.parts.flow.to === nodeName(leader);
+            return isHung ? sleep(2).then(() => bytes.length) : write.call(this, bytes);
+          },
+      );
       const writes: Promise<unknown>[] = [];
       const increments: Promise<number>[] = [];
       for (let n = 0; n < 16; n++) {
@@ -48,12 +52,16 @@ testWithSubstitutes(
       const writer = await cluster.connect({ to: [0] });
       const reader = await cluster.connect({ to: [0] });
       await sleep(3_000);
-      substituteMethod(SimulatedStream.prototype, "write", (write) =>
-        async function (this: SimulatedStream, bytes) {
-          const part = bytes.subarray(0, 32 * 1024);
-          await sleep(transferMs(part.length));
-          return await write.call(this, part);
-        });
+      substituteMethod(
+        SimulatedStream.prototype,
+        "write",
+        (write) =>
+          async function (this: SimulatedStream, bytes) {
+            const part = bytes.subarray(0, 32 * 1024);
+            await sleep(transferMs(part.length));
+            return await write.call(this, part);
+          },
+      );
       let closed = 0;
       substituteMethod(SimulatedStream.prototype, "close", (close) =>
         function (this: SimulatedStream) {
@@ -62,12 +70,8 @@ testWithSubstitutes(
         });
       let isWritten = false;
       const writes = Promise.all(
-        ["a", "b"].map((key) =>
-          writer.put(key, new Uint8Array(3 << 20), { w: 3, timeoutMs: 30_000 })
-        ),
-      ).finally(() =>
-        isWritten = true
-      );
+        ["a", "b"].map((key) => writer.put(key, new Uint8Array(3 << 20), { w: 3, timeoutMs: 30_000 })),
+      ).finally(() => isWritten = true);
       while (!isWritten) await Promise.all([reader.get("small", { timeoutMs: 30_000 }), sleep(250)]);
       await writes;
       assertEquals(closed, 0);

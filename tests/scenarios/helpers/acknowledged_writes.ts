@@ -70,10 +70,10 @@ export const SCENARIOS: Record<string, (site: Site) => Promise<void>> = {
     site.heal();
     const client = await converge(site, keys);
     for (const key of keys) {
-      assertEquals([await redis.ask(`HGET ${key} credit`), (await client.get(key, { r: 3 })).values.length], [
-        "100",
-        1,
-      ]);
+      assertEquals(
+        [await redis.ask(`HGET ${key} credit`), (await client.get(key, { r: 3 })).values.length],
+        ["100", 1],
+      );
     }
   },
 

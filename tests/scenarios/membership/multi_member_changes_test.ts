@@ -151,10 +151,10 @@ for (const [layout, founders] of [["abcdd", 3], ["abccdd", 2]] as const) {
   Deno.test(`staged nodes join ${founders} members without data or a share of the quorums, and one rebalance fills them`, () =>
     scenario(layout, founders, async (machines, brake) => {
       await machines.addStaged(...staged);
-      assertEquals([await stagedShares(machines), (await stateOf(machines)).quorum.n], [
-        staged.map(() => 0),
-        founders,
-      ]);
+      assertEquals(
+        [await stagedShares(machines), (await stateOf(machines)).quorum.n],
+        [staged.map(() => 0), founders],
+      );
       assertMatch(await machines.ask("leave", {}, 1), /run denamo rebalance first/);
       brake.limit = 0;
       for (const _ of ["first", "repeated"]) assertEquals(await machines.ask("rebalance", {}), "ok");

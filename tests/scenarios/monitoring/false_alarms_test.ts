@@ -82,10 +82,10 @@ for (const [absence, [leave, comeBack]] of Object.entries(ABSENCES)) {
       await comeBack(stage);
       await background(stage, "--pause", 2);
       await stage.sleep(15_000);
-      assertEquals([await codesAt(stage, 0), await codesAt(stage, 2)], [["paused"], [
-        "catching-up",
-        "paused",
-      ]]);
+      assertEquals(
+        [await codesAt(stage, 0), await codesAt(stage, 2)],
+        [["paused"], ["catching-up", "paused"]],
+      );
       await background(stage, "--resume", 2);
       await stage.until(async () => (await codesAt(stage, 2)).length === 0);
       assertEquals(await answerOf(stage, client, 2, "missed"), "found");

@@ -116,11 +116,12 @@ async function queueBehindSlowChange({ world, sleep }: Stage, send: () => Promis
 }
 
 Deno.test("a node that wakes runs no Redis command that it had read and queued before the stall", async () => {
-  const queued = [["GETSET k paid"], ["SELECT 0", "SET k paid"], ["DENAMO.PUT k paid"], [
-    "MULTI",
-    "DEL k",
-    "EXEC",
-  ]];
+  const queued = [
+    ["GETSET k paid"],
+    ["SELECT 0", "SET k paid"],
+    ["DENAMO.PUT k paid"],
+    ["MULTI", "DEL k", "EXEC"],
+  ];
   for (const commands of queued) {
     await play(async (stage) => {
       const client = await stage.connect(stage.leader);

@@ -46,10 +46,13 @@ Deno.test("48 clients list a value of 8 MB at once: all are served by one read e
       endOf(Array.fromAsync(light!.keys({ prefix: "{large}" }))),
     ]);
     const smallMs = world.now() - beganAt;
-    assertEquals([(await ends).filter((end) => end === "ok").length, reads.count, small], [48, 48, [
-      "ok",
-      "ok",
-    ]]);
+    assertEquals(
+      [(await ends).filter((end) => end === "ok").length, reads.count, small],
+      [48, 48, [
+        "ok",
+        "ok",
+      ]],
+    );
     assert(smallMs < 500, `the small listings took ${smallMs} ms`);
   }));
 

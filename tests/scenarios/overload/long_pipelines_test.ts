@@ -233,9 +233,13 @@ scenario("a node with many such clients serves others", 16 * MIB, async ({ conne
 
 // The INCR divides the HSETs into two runs. By default, the last commands of each run are a transaction.
 for (
-  const [keyCount, maxRewrites, resp] of [[1, 20, {}], [3, 80, {}], [3, 60, {
-    ordered: false,
-  }]] as const
+  const [keyCount, maxRewrites, resp] of [
+    [1, 20, {}],
+    [3, 80, {}],
+    [3, 60, {
+      ordered: false,
+    }],
+  ] as const
 ) {
   scenario(
     `6,000 pipelined HSETs of ${keyCount} keys need at most ${maxRewrites} rewrites`,

@@ -71,10 +71,13 @@ function play(port: "Redis" | "HTTP", fault: "stall" | "cut" | "hang-up"): Promi
 }
 
 for (
-  const [port, fault] of [["Redis", "stall"], ["Redis", "cut"], ["HTTP", "stall"], ["HTTP", "cut"], [
-    "HTTP",
-    "hang-up",
-  ]] as const
+  const [port, fault] of [
+    ["Redis", "stall"],
+    ["Redis", "cut"],
+    ["HTTP", "stall"],
+    ["HTTP", "cut"],
+    ["HTTP", "hang-up"],
+  ] as const
 ) {
   Deno.test(`${port}: a write that has waited for its permit through a ${fault} does not run`, async () => {
     assertEquals(await play(port, fault), "new");

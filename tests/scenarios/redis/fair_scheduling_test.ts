@@ -62,10 +62,9 @@ async function beside(pipelines: readonly string[][]) {
       }
     };
     const load = async () => {
-      seen.replies = (await Promise.all(pipelines.map(async (pipeline) =>
-        (await connect(0)).pipeline(pipeline)
-      )))
-        .flat();
+      seen.replies =
+        (await Promise.all(pipelines.map(async (pipeline) => (await connect(0)).pipeline(pipeline))))
+          .flat();
       isOver = true;
     };
     await Promise.all([

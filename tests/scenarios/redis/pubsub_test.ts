@@ -118,10 +118,14 @@ Deno.test("a message reaches the subscribers of all nodes, and PUBLISH and PUBSU
       "SHARDNUMSUB news",
     ];
     const scanTopics = () => publisher.pipeline(queries.map((query) => `PUBSUB ${query}`));
-    assertEquals(await scanTopics(), [["news", 2, "x", 0, "news", 2], ["news"], [], 1, ["news"], [
-      "news",
+    assertEquals(await scanTopics(), [
+      ["news", 2, "x", 0, "news", 2],
+      ["news"],
+      [],
       1,
-    ]]);
+      ["news"],
+      ["news", 1],
+    ]);
     for (const client of [near, far, wide]) await client.ask("QUIT");
     assertEquals(await scanTopics(), [["news", 0, "x", 0, "news", 0], [], [], 0, [], ["news", 0]]);
   });

@@ -265,10 +265,10 @@ scenario(
       const hasRaced = await countStored(ann, key) > 1;
       await sleep(150);
       const [found, reply] = [await ann.get(key), await redis.ask(`GET ${key}`)];
-      assertEquals([found.text() ?? null, (await ann.compareAndSet(key, 1)).isWritten], [
-        reply,
-        reply === null,
-      ]);
+      assertEquals(
+        [found.text() ?? null, (await ann.compareAndSet(key, 1)).isWritten],
+        [reply, reply === null],
+      );
       assertEquals(found.texts(), reply === null ? [] : [reply]);
       if (reply === null && hasRaced) losers.add(n % 2 === 0 ? "set" : "increment");
     }

@@ -72,10 +72,16 @@ Deno.test("a simulated history that failed in the past now succeeds: a duplicate
     clients: [
       [],
       [],
-      ([["get", 2995], ["get", 3610], ["put", 3957], ["put", 4036], ["get", 4977], ["get", 5220], [
-        "get",
-        5567,
-      ], ["put", 5861]] as const).map(call),
+      ([
+        ["get", 2995],
+        ["get", 3610],
+        ["put", 3957],
+        ["put", 4036],
+        ["get", 4977],
+        ["get", 5220],
+        ["get", 5567],
+        ["put", 5861],
+      ] as const).map(call),
     ],
     faults: [
       { kind: "majority-partition", atMs: 2779, lastsMs: 4483, nodes: [1], amount: 0.7095, draw: 1493491858 },

@@ -125,10 +125,10 @@ Deno.test("plain writes do not wait: a set comes after the transaction, and a pu
     assert(world.now() - begunAt < 50);
     held.isReleased = true;
     assertEquals(await paying, true);
-    assertEquals([(await reader.get("a")).texts(), (await reader.get("b")).texts().sort()], [["500"], [
-      "1",
-      "700",
-    ]]);
+    assertEquals(
+      [(await reader.get("a")).texts(), (await reader.get("b")).texts().sort()],
+      [["500"], ["1", "700"]],
+    );
   }));
 
 Deno.test("while a transaction hangs, a sloppy read gets the old value, whose context does not end the hold", () =>

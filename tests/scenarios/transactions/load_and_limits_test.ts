@@ -93,10 +93,10 @@ Deno.test("after many transactions, only the values and short ledgers are left, 
       decodeLedger(siblings[0]!.value)
     );
     assertEquals(pages.map(({ committed, aborted }) => [committed.length, aborted.length]), [[1, 0]]);
-    assertEquals([(await statusOf(stage, 0)).store.keys, (await Array.fromAsync(client.keys())).length], [
-      10,
-      10,
-    ]);
+    assertEquals(
+      [(await statusOf(stage, 0)).store.keys, (await Array.fromAsync(client.keys())).length],
+      [10, 10],
+    );
   });
 });
 
@@ -117,11 +117,10 @@ Deno.test("a transaction may have 1,000 keys, or replace the largest value by an
       );
       assertEquals((await large.commit({ timeoutMs: 30_000 })).isCommitted, true);
       const [value, small] = await client.getMany(["large", "small"], { ...LINEARIZABLE, timeoutMs: 30_000 });
-      assertEquals([value!.bytes()!.length, value!.bytes()![9], small!.json()], [
-        LIMITS.valueBytes,
-        byte,
-        byte,
-      ]);
+      assertEquals(
+        [value!.bytes()!.length, value!.bytes()![9], small!.json()],
+        [LIMITS.valueBytes, byte, byte],
+      );
     }
   }));
 

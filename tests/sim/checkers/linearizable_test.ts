@@ -68,14 +68,11 @@ Deno.test("of two racing calls, only one may win", () => {
   expect(true, [[0, 5, "INCR", null, "2"], [0, 5, "increment", null, "1"]], { key: "number" });
   expect(false, [[0, 5, "INCR", null, "1"], [0, 5, "increment", null, "1"]], { key: "number" });
   for (const [isRight, reply] of [[true, "+b"], [false, "+d"], [false, WRITTEN]] as const) {
-    expect(isRight, [a, [2, 5, "compareAndSet", "+b", WRITTEN, expected], [
-      2,
-      5,
-      "compareAndSet",
-      "+c",
-      reply,
-      expected,
-    ]]);
+    expect(isRight, [
+      a,
+      [2, 5, "compareAndSet", "+b", WRITTEN, expected],
+      [2, 5, "compareAndSet", "+c", reply, expected],
+    ]);
   }
 });
 
@@ -90,13 +87,12 @@ Deno.test("a call in doubt takes effect once or never, at any time after its sta
   expect(false, [doubt, [4, 5, "APPEND", "+b", "6"]]);
   expect(false, [doubt, [0, 1, "APPEND", "+b", "4"]]);
   expect(false, [[2, 3, "APPEND", "+a", "!"], [4, 5, "GET", null, "+a"]]);
-  expect(true, [[0, 1, "SET", "+a", "OK"], [2, 3, "DEL", null, "?"], [2, 3, "SETNX", "+b", "?"], [
-    4,
-    5,
-    "GET",
-    null,
-    "+b",
-  ]]);
+  expect(true, [
+    [0, 1, "SET", "+a", "OK"],
+    [2, 3, "DEL", null, "?"],
+    [2, 3, "SETNX", "+b", "?"],
+    [4, 5, "GET", null, "+b"],
+  ]);
   const sums = (
     sum: string,
   ): Line[] => [[0, 1, "SET", "1000000", "?"], [0, 1, "INCR", null, "?"], [2, 3, "INCR", null, sum]];
@@ -129,22 +125,20 @@ Deno.test("collections exclude each other, a MULTI is one step, and WATCH lets n
   const push: Line = [0, 1, "RPUSH", "+v1", "1"];
   expect(true, [[0, 5, "SADD", "+v1", "1"], [0, 5, "SADD", "+v2", "2"]], anytype);
   expect(false, [[0, 5, "SADD", "+v1", "2"], [0, 5, "SADD", "+v2", "2"]], anytype);
-  expect(true, [push, [2, 3, "HSET", "+v2", "WRONGTYPE"], [4, 5, "LPOP", null, "+v1"], [
-    6,
-    7,
-    "HSET",
-    "+v3",
-    "1",
-  ]], anytype);
+  expect(true, [
+    push,
+    [2, 3, "HSET", "+v2", "WRONGTYPE"],
+    [4, 5, "LPOP", null, "+v1"],
+    [6, 7, "HSET", "+v3", "1"],
+  ], anytype);
   expect(false, [push, [2, 3, "HSET", "+v2", "1"]], anytype);
   expect(false, [push, [2, 3, "SET", "+v2", "OK", { ttlMs: 5 }], [20, 21, "LRANGE", null, "[+v1]"]], anytype);
-  expect(false, [push, [2, 3, "PEXPIRE", 50, "1"], [4, 5, "RPUSH", "+v2", "2"], [
-    90,
-    91,
-    "LPOP",
-    null,
-    "+v1",
-  ]], anytype);
+  expect(false, [
+    push,
+    [2, 3, "PEXPIRE", 50, "1"],
+    [4, 5, "RPUSH", "+v2", "2"],
+    [90, 91, "LPOP", null, "+v1"],
+  ], anytype);
   expect(true, [[0, 1, "RPUSH", "+v1", "?"], [2, 3, "RPUSH", "+v2", "2"]], anytype);
 
   const rotate: Line = [2, 9, "MULTI list", "+v2", null, { values: ["+v1", "1", "[+v2]"] }];
@@ -265,9 +259,13 @@ Deno.test("a plain read shows exactly the one value that Redis sees, or none", (
     portsAgree({ ending: { ports: [{ key: "register", redis, native }] } }).length === 0;
   assertEquals([agree([], []), agree(["a"], ["a"]), agree(["WRONGTYPE"], ["a hash"])], [true, true, true]);
   assertEquals([agree([], ["a"]), agree(["a"], ["a", "b"]), agree(["a"], ["b"])], [false, false, false]);
-  expect(false, [[0, 1, "SET", "+a", "OK"], [0, 1, "SET", "+b", "OK"], [2, 3, "get", null, null, {
-    values: ["+a", "+b"],
-  }]]);
+  expect(false, [
+    [0, 1, "SET", "+a", "OK"],
+    [0, 1, "SET", "+b", "OK"],
+    [2, 3, "get", null, null, {
+      values: ["+a", "+b"],
+    }],
+  ]);
 });
 
 Deno.test("a compare-and-set may leave a value that it has seen only if a majority may lack that value", () => {

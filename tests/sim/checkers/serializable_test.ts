@@ -69,10 +69,15 @@ Deno.test("a lost update and a write skew are cycles", () => {
 });
 
 Deno.test("two readers must agree on the order of two writes", () => {
-  const writes: Row[] = [FIRST, [2, 9, [set(A, "a2")]], [2, 9, [set(B, "b2")]], [2, 9, [
-    read(A, "a2"),
-    read(B, "b1"),
-  ]]];
+  const writes: Row[] = [
+    FIRST,
+    [2, 9, [set(A, "a2")]],
+    [2, 9, [set(B, "b2")]],
+    [2, 9, [
+      read(A, "a2"),
+      read(B, "b1"),
+    ]],
+  ];
   assertEquals(judge(...writes), []);
   assertEquals(judge(...writes, [2, 9, [read(A, "a1"), read(B, "b2")]]), CYCLE);
 });
@@ -146,11 +151,10 @@ Deno.test("a plain read or a listing sees every acknowledged transaction, unless
   const reading = (part: Part) => judge(FIRST, [2, 3, [...SECOND, add(1)]], [4, 5, [part]]);
   assertEquals([reading(plain(A, "a2")), reading(plain(TALLY, "1"))], [[], []]);
   for (const part of [plain(A, "a1"), plain(A, null), plain(TALLY, null)]) {
-    assertEquals([reading(part), reading({ ...part, saidSloppy: true }), reading({ ...part, quorum: 1 })], [
-      STALE,
-      [],
-      [],
-    ]);
+    assertEquals(
+      [reading(part), reading({ ...part, saidSloppy: true }), reading({ ...part, quorum: 1 })],
+      [STALE, [], []],
+    );
   }
   const listing = { key: "account", kind: "list", quorum: 2, query: { prefix: "account" } } as const;
   assertEquals(reading({ ...listing, entries: [{ key: A, values: ["a2"] }] }), STALE);
@@ -159,12 +163,12 @@ Deno.test("a plain read or a listing sees every acknowledged transaction, unless
 Deno.test("a check may fail only if its key may have been written, which an aborted transaction does not do", () => {
   const check = { ...swap(A, "a1", "a3"), context: 2, hasFailedCheck: true };
   const after = (outcome: CallOutcome) => {
-    const operations = historyOf([FIRST, [2, 3, [read(A, "a1")]], [4, 5, SECOND, outcome], [
-      6,
-      7,
-      [check],
-      "failed",
-    ]]);
+    const operations = historyOf([
+      FIRST,
+      [2, 3, [read(A, "a1")]],
+      [4, 5, SECOND, outcome],
+      [6, 7, [check], "failed"],
+    ]);
     return refusalsHaveCauses({ operations }).length;
   };
   assertEquals([after("ok"), after("unknown"), after("failed")], [0, 0, 1]);
@@ -185,11 +189,10 @@ Deno.test("a nil from EXEC needs a write of one of the watched keys", () => {
     ]);
     return refusalsHaveCauses({ operations }).length > 0;
   };
-  assertEquals([after(set(A, "a1")), after(set(B, "b1")), after(set("account3", "c1"))], [
-    false,
-    false,
-    true,
-  ]);
+  assertEquals(
+    [after(set(A, "a1")), after(set(B, "b1")), after(set("account3", "c1"))],
+    [false, false, true],
+  );
 });
 
 Deno.test("an acknowledged command precedes the later ones of its pipeline", () => {

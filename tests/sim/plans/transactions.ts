@@ -89,10 +89,10 @@ export function withTransactionsAndPlainWrites(plan: Plan, random: SimulatedRand
     const overwritten = TALLIES + Math.floor(progress * MIXED_KEYS);
     const shared = TALLIES + MIXED_KEYS + random.integer(MIXED_KEYS);
     return (own) => {
-      const reads = [{ key: overwritten, kind: "atomic", verb: "get" }, {
-        key: shared,
-        kind: "get",
-      }] as const;
+      const reads = [
+        { key: overwritten, kind: "atomic", verb: "get" },
+        { key: shared, kind: "get" },
+      ] as const;
       if (own.chance(0.5)) return [...drawMixedTransaction(overwritten, shared, own), own.pick(reads)];
       const write = own.chance(0.5)
         ? onKey(shared, plainCalls(own))

@@ -225,10 +225,15 @@ const SLOPPY_SPLIT: WrittenPlan = {
 /** Each node in turn is paused, and then killed while writes wait for it. The keys are read once all nodes are up. */
 const INTERRUPTED: WrittenPlan = {
   quorum: ALL_WRITE,
-  clients: inRounds({ rounds: 40, everyMs: 100 }, [["put"], ["get", 6_000]], [["get", 7_000]], [[
-    "get",
-    8_000,
-  ]]),
+  clients: inRounds(
+    { rounds: 40, everyMs: 100 },
+    [["put"], ["get", 6_000]],
+    [["get", 7_000]],
+    [[
+      "get",
+      8_000,
+    ]],
+  ),
   faults: [0, 1, 2].flatMap((
     node,
   ) => [fault("pause", node, 500 + 1_200 * node, 300), fault("kill", node, 700 + 1_200 * node, 200)]),

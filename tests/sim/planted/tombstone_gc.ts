@@ -79,10 +79,13 @@ const PUT_BACK: WrittenPlan = {
 const HINTS_PUT_BACK: WrittenPlan = {
   nodes: 4,
   sloppy: true,
-  clients: onEveryKey([["put", 1_500], ["get", 7_000, AT_ALL], ["del", 8_000, { ...AT_ALL, ...INFORMED }]], [[
-    "get",
-    39_000,
-  ]]),
+  clients: onEveryKey(
+    [["put", 1_500], ["get", 7_000, AT_ALL], ["del", 8_000, { ...AT_ALL, ...INFORMED }]],
+    [[
+      "get",
+      39_000,
+    ]],
+  ),
   faults: [
     fault("kill", 0, 1_000, 3_000),
     fault("kill", 1, 3_000, 100),
@@ -96,11 +99,11 @@ const HINTS_PUT_BACK: WrittenPlan = {
  */
 const HINTS_THROUGH_COLLECTION: WrittenPlan = {
   ...{ nodes: 4, quorum: ONE_COPY, sloppy: true },
-  clients: inRounds({ rounds: 36, everyMs: 400 }, [["put"]], [["put", 100], ["get", 100], [
-    "del",
-    100,
-    INFORMED,
-  ]]).map((calls, client) => calls.filter(({ key }) => key % 2 === client)),
+  clients: inRounds(
+    { rounds: 36, everyMs: 400 },
+    [["put"]],
+    [["put", 100], ["get", 100], ["del", 100, INFORMED]],
+  ).map((calls, client) => calls.filter(({ key }) => key % 2 === client)),
   faults: [fault("kill", 3, 1_000, 6_000), fault("kill", 2, 8_000, 6_000)],
 };
 

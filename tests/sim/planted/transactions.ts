@@ -97,10 +97,11 @@ const WRITE_SKEW = planFor(
   [2, 16, "account"],
   (client) =>
     times(8).map((round) =>
-      transaction(round * 1_000, { key: 2 * round + client, write: "set" }, {
-        key: 2 * round + 1 - client,
-        isChecked: true,
-      })
+      transaction(
+        round * 1_000,
+        { key: 2 * round + client, write: "set" },
+        { key: 2 * round + 1 - client, isChecked: true },
+      )
     ),
 );
 

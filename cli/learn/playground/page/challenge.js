@@ -44,14 +44,13 @@ export function ChallengeCard({ challenge, reached, onStart }) {
   const number = CHALLENGES.indexOf(challenge) + 1;
   const next = CHALLENGES[number]?.name ?? null;
   const current = reached.indexOf(false);
-  const drawGoal = ({ text, hint }, index) =>
-    html`
-      <li key=${name + index} class=${reached[index] ? "reached" : ""} aria-current=${index === current}>
-        <span class="number">${reached[index] ? "✓" : index + 1}</span>
-        <div>${text}${index === current &&
-          html`<details><summary>Show me how</summary>${hint}</details>`}</div>
-      </li>
-    `;
+  const drawGoal = ({ text, hint }, index) => html`
+    <li key=${name + index} class=${reached[index] ? "reached" : ""} aria-current=${index === current}>
+      <span class="number">${reached[index] ? "✓" : index + 1}</span>
+      <div>${text}${index === current &&
+        html`<details><summary>Show me how</summary>${hint}</details>`}</div>
+    </li>
+  `;
   return html`
     <section class="card challenge">
       <header>

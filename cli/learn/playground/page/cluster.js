@@ -113,12 +113,11 @@ export function describeStart({ replayed, run: { actions } }) {
 
 function Headline({ session, challenge, tip, player: { beat, isPaused, showsBackground } }) {
   const last = session.view.story.at(-1);
-  const draw = (className, text, more) =>
-    html`
-      <div class=${`headline ${className}`} aria-live=${beat && !isPaused ? "off" : "polite"}>
-        <h1 tabindex="-1">${text.replaceAll(" = ", "\u00a0=\u00a0")}</h1>${more && html`<p>${more}</p>`}
-      </div>
-    `;
+  const draw = (className, text, more) => html`
+    <div class=${`headline ${className}`} aria-live=${beat && !isPaused ? "off" : "polite"}>
+      <h1 tabindex="-1">${text.replaceAll(" = ", "\u00a0=\u00a0")}</h1>${more && html`<p>${more}</p>`}
+    </div>
+  `;
   if (session.replayed !== null) return draw("quiet", describeStart(session));
   if (beat) {
     const text = describeFlights(beat.flights) || "An actor has crashed …";

@@ -52,14 +52,13 @@ export function NodeMenu({ node: { name, state, isCutOff }, act, onClose }) {
 
 export function AnyKey({ act }) {
   const [call, setCall] = useState({ who: "Ann", key: "visits", value: "1" });
-  const field = (label, name) =>
-    html`
-      <label>
-        <small>${label}</small>
-        <input value=${call[name]} maxlength=${MAX_TEXT} autocapitalize="off"
-          onInput=${({ target }) => setCall({ ...call, [name]: target.value })} />
-      </label>
-    `;
+  const field = (label, name) => html`
+    <label>
+      <small>${label}</small>
+      <input value=${call[name]} maxlength=${MAX_TEXT} autocapitalize="off"
+        onInput=${({ target }) => setCall({ ...call, [name]: target.value })} />
+    </label>
+  `;
   const button = (label) =>
     html`<button disabled=${call.key === ""} value=${label.toLowerCase()}>${label}</button>`;
   const onSubmit = (event) => {

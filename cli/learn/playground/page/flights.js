@@ -18,13 +18,12 @@ export function Flights({ flights, places, durationMs }) {
       ...curve(places.get(from), places.get(to), hasReverse ? 40 : 0),
     };
   });
-  const trail = ({ className, path, head }) =>
-    html`
-      <g class=${className}>
-        <path class="trail" d=${path} />
-        <path d="M2 0L-10 6V-6Z" transform=${head} />
-      </g>
-    `;
+  const trail = ({ className, path, head }) => html`
+    <g class=${className}>
+      <path class="trail" d=${path} />
+      <path d="M2 0L-10 6V-6Z" transform=${head} />
+    </g>
+  `;
   return html`
     <g class=${durationMs ? "flights moving" : "flights"} style=${{ "--beat": `${durationMs ?? 0}ms` }}>
       ${arrows.map(trail)}${arrows.map(Packet)}

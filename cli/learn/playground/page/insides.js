@@ -23,20 +23,17 @@ export function Replicas({ snapshot: { owners, fallbacks, nodes, partition, ring
 }
 
 function Replica({ name, state, copy, hints, isStale }) {
-  const drawCopy = ({ siblings, vector, target }) =>
-    html`
-      <div class="copy">
-        <div>
-          ${target && html`<em>hint for ${target}</em>`}
-          ${siblings.map(({ value, dot }) =>
-            html`<p>${value ?? html`<i>tombstone</i>`} ${
-              siblings.length > 1 && html`<code>${dot}</code>`
-            }</p>`
-          )}
-        </div>
-        <code>${vector.join(" ")}</code>
+  const drawCopy = ({ siblings, vector, target }) => html`
+    <div class="copy">
+      <div>
+        ${target && html`<em>hint for ${target}</em>`}
+        ${siblings.map(({ value, dot }) =>
+          html`<p>${value ?? html`<i>tombstone</i>`} ${siblings.length > 1 && html`<code>${dot}</code>`}</p>`
+        )}
       </div>
-    `;
+      <code>${vector.join(" ")}</code>
+    </div>
+  `;
   const copies = copy ? [copy, ...hints] : hints;
   const notes = [state !== "up" && state, isStale && "stale"].filter(Boolean);
   return html`
@@ -58,16 +55,15 @@ export function MerkleTrees({ snapshot: { owners, nodes, partition } }) {
   const others = owners.filter((name) => name !== first);
   const differs = (name) => treeOf(name).hash !== treeOf(first).hash;
   const pair = [first, others.includes(chosen[1]) ? chosen[1] : others.find(differs) ?? others[0]];
-  const drawTree = (name, index) =>
-    html`
-      <figure class="merkle">
-        <${Select} label=${`Replica ${index + 1}`} options=${index === 0 ? owners : others} value=${name}
-          onChoose=${(name) => setChosen(chosen.with(index, name))} />
-        <svg viewBox="0 0 340 124" role="img" aria-label=${`The Merkle tree of ${name}`}>
-          <${Branch} branch=${treeOf(name)} other=${treeOf(pair[1 - index])} x=${170} y=${14} width=${340} />
-        </svg>
-      </figure>
-    `;
+  const drawTree = (name, index) => html`
+    <figure class="merkle">
+      <${Select} label=${`Replica ${index + 1}`} options=${index === 0 ? owners : others} value=${name}
+        onChoose=${(name) => setChosen(chosen.with(index, name))} />
+      <svg viewBox="0 0 340 124" role="img" aria-label=${`The Merkle tree of ${name}`}>
+        <${Branch} branch=${treeOf(name)} other=${treeOf(pair[1 - index])} x=${170} y=${14} width=${340} />
+      </svg>
+    </figure>
+  `;
   const verdict = differs(pair[1])
     ? "The roots differ. The marked hashes lead to the keys that must be sent."
     : `The roots are equal, so one hash shows that both agree on all of partition ${partition}.`;
@@ -93,17 +89,16 @@ function Branch({ branch: { hash, keys, children }, other, x, y, width, parentX 
 }
 
 export function SupervisionTree({ node: { name: node, state, actors }, act, onClose }) {
-  const drawActor = ({ name, restarts, isDown }) =>
-    html`
-      <li>
-        <button class=${isDown ? "crashed" : ""} disabled=${state !== "up"} aria-label=${`Crash ${name}`}
-          onClick=${() => act({ kind: "crash", node, actor: name })}>
-          ${name}${isDown
-            ? html`<b>✕</b>`
-            : restarts > 0 && html`<em title=${counted(restarts, "restart")}>↻${restarts}</em>`}
-        </button>
-      </li>
-    `;
+  const drawActor = ({ name, restarts, isDown }) => html`
+    <li>
+      <button class=${isDown ? "crashed" : ""} disabled=${state !== "up"} aria-label=${`Crash ${name}`}
+        onClick=${() => act({ kind: "crash", node, actor: name })}>
+        ${name}${isDown
+          ? html`<b>✕</b>`
+          : restarts > 0 && html`<em title=${counted(restarts, "restart")}>↻${restarts}</em>`}
+      </button>
+    </li>
+  `;
   const advice = state === "up"
     ? "Click an actor to crash it, and the supervisor restarts it."
     : `The node is ${state}.`;

@@ -77,17 +77,16 @@ export function Switch({ label, isOn, onSwitch }) {
 
 /** A page of cards to choose from. A card has a `title` and a `note`, and may have `text` and `isSolved`. */
 export function Gallery({ title, lead, cards, onChoose }) {
-  const card = ({ title, text, note, isSolved }, index) =>
-    html`
-      <li class=${isSolved ? "reached" : ""}>
-        <button onClick=${() => onChoose(index)}>
-          <span class="number">${isSolved ? "✓" : index + 1}</span>
-          <strong>${title}</strong>
-          ${text && html`<span>${text}</span>`}
-          <small>${isSolved && html`<b class="good">Solved</b>${" · "}`}${note}</small>
-        </button>
-      </li>
-    `;
+  const card = ({ title, text, note, isSolved }, index) => html`
+    <li class=${isSolved ? "reached" : ""}>
+      <button onClick=${() => onChoose(index)}>
+        <span class="number">${isSolved ? "✓" : index + 1}</span>
+        <strong>${title}</strong>
+        ${text && html`<span>${text}</span>`}
+        <small>${isSolved && html`<b class="good">Solved</b>${" · "}`}${note}</small>
+      </button>
+    </li>
+  `;
   return html`
     <main class="sheet">
       <h1 tabindex="-1">${title}</h1>

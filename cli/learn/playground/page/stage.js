@@ -32,15 +32,14 @@ export function Stage(
     ...SHOPPER_PLACES,
     ...[...angles].map(([name, angle]) => [name, point(angle, RADIUS)]),
   ]);
-  const drawNode = (node) =>
-    html`
-      <g key=${node.name} style=${placed(places.get(node.name))}>
-        <${Holdings} node=${node} angle=${angles.get(node.name)} />
-        <${NodeButton} ...${{ node, onSelect }} isOwner=${owners.includes(
-          node.name,
-        )} isOpen=${node.name === selected} />
-      </g>
-    `;
+  const drawNode = (node) => html`
+    <g key=${node.name} style=${placed(places.get(node.name))}>
+      <${Holdings} node=${node} angle=${angles.get(node.name)} />
+      <${NodeButton} ...${{ node, onSelect }} isOwner=${owners.includes(
+        node.name,
+      )} isOpen=${node.name === selected} />
+    </g>
+  `;
   return html`
     <svg class="ring" viewBox="-106 -104 692 672" role="group" aria-label="The ring" onClick=${() =>
       onSelect(null)}>

@@ -57,14 +57,13 @@ function MessageRing({ nodes, messages }) {
   const flights = messages.map(({ from, to, text, hasArrived }) => (
     { from, to, label: text.split(" ")[0], kind: "request", isLost: !hasArrived }
   ));
-  const drawNode = ({ name, isUp }) =>
-    html`
-      <g style=${placed(places.get(name))}>
-        <${Disc} name=${name.replace("node", "n")} className=${isUp ? "up owner" : "dead"} note=${isUp
-          ? ""
-          : "down"} />
-      </g>
-    `;
+  const drawNode = ({ name, isUp }) => html`
+    <g style=${placed(places.get(name))}>
+      <${Disc} name=${name.replace("node", "n")} className=${isUp ? "up owner" : "dead"} note=${isUp
+        ? ""
+        : "down"} />
+    </g>
+  `;
   return html`
     <svg class="ring" viewBox="-70 70 620 330" aria-hidden="true">
       <circle class="floor" cx=${CENTRE} cy=${CENTRE} r=${RADIUS} />

@@ -34,13 +34,12 @@ export function Tiles({ snapshot: { ring, partition, nodes }, ringBefore, select
       </g>
     `;
   };
-  const drawPartition = (owners, index) =>
-    html`
-      <g class="partition">
-        <title>Partition ${index}, owned by ${owners.toSorted().join(", ")}</title>
-        ${owners.map((name, copy) => drawTile(index, name, copy))}
-      </g>
-    `;
+  const drawPartition = (owners, index) => html`
+    <g class="partition">
+      <title>Partition ${index}, owned by ${owners.toSorted().join(", ")}</title>
+      ${owners.map((name, copy) => drawTile(index, name, copy))}
+    </g>
+  `;
   const pointer = [[0, 4], [-0.09, 17], [0.09, 17]]
     .map(([aside, inwards]) => point((partition + 0.5) * width + aside, INNER - inwards));
   return html`

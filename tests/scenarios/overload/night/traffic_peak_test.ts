@@ -79,11 +79,10 @@ Deno.test("a peak does not stop a cluster that has just reported headroom, becau
   }));
 
 for (
-  const [name, options, syncMs] of [["zones 150 ms apart", FAR_ZONES, 1], [
-    "syncs of 150 ms",
-    {},
-    150,
-  ]] as const
+  const [name, options, syncMs] of [
+    ["zones 150 ms apart", FAR_ZONES, 1],
+    ["syncs of 150 ms", {}, 150],
+  ] as const
 ) {
   for (const kind of ["set", "increment"] as const) {
     Deno.test(`with ${name}, no ${kind} is refused at half the capacity`, () =>

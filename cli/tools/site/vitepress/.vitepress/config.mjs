@@ -58,10 +58,10 @@ export default {
       ...repository
         ? [{
           text: "GitHub",
-          items: [{ text: "Repository", link: repository }, {
-            text: "Releases",
-            link: `${repository}/releases`,
-          }],
+          items: [
+            { text: "Repository", link: repository },
+            { text: "Releases", link: `${repository}/releases` },
+          ],
         }]
         : [],
     ],
