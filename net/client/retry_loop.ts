@@ -9,6 +9,7 @@
  * most calls report it without a retry, unless their client has `failFast: false` (gRPC calls this "wait for ready").
  */
 
+import { MIN_LEFT_MS } from "../../actors/calls/timeouts.ts";
 import { backoffMs } from "../../storage/util/backoff.ts";
 import type { ClientEnvironment } from "./client_settings.ts";
 import { abortedBy, type ClientFailure, isOutage, isTemporary, type Outcome } from "./errors.ts";
@@ -55,6 +56,7 @@ export class RetryLoop {
     attempt: () => Promise<Outcome<T>>,
   ): Promise<Outcome<T>> {
     const { clock } = this.environment;
+    const timeoutMs = deadline - clock.now();
     for (let tries = 0, neededMs = 0;; tries++) {
       const beganAt = clock.now();
       const outcome = await attempt();
@@ -64,6 +66,8 @@ export class RetryLoop {
       // time out, turning a definite failure into an unknown outcome.
       if (outcome.code === "overloaded") neededMs = Math.max(neededMs, clock.now() - beganAt);
       if (isOutage(outcome.code)) neededMs = Math.max(neededMs, MIN_ATTEMPT_MS);
+      // Such a retry succeeds only just after a member's start, when the cluster is at its slowest.
+      if (outcome.code === "upgrading") neededMs = Math.max(neededMs, Math.min(MIN_LEFT_MS, timeoutMs / 2));
       if (againAt + neededMs >= deadline) return outcome;
       const end = await waitFor(clock, againAt, signal, (wake) => {
         if (this.#isClosed) return null;

@@ -33,13 +33,17 @@ export interface KeyFinding {
 
 /** A commit that was sent just before the deadline may take this much longer, so that it need not end in doubt. */
 export const COMMIT_GRACE_MS = 200;
+/** A round waits this long past the deadline for a leader's reason to fail. The client waits longer. */
+const ROUND_GRACE_MS = 100;
 
 const ABORTED: AttemptEnd = { kind: "aborted" };
 const READ_CHANGED: AttemptEnd = { kind: "read-changed" };
 const WATCH_BROKEN: AttemptEnd = { kind: "watch-broken" };
-const TOO_SLOW: AttemptEnd = {
-  kind: "failed",
-  failure: { ok: false, code: "timeout", message: "a key of the transaction is slow", definite: true },
+const TOO_SLOW: Failure = {
+  ok: false,
+  code: "timeout",
+  message: "its owners have not answered in time",
+  definite: true,
 };
 const IN_DOUBT: AttemptEnd = {
   kind: "in-doubt",
@@ -122,17 +126,21 @@ export class Attempt {
     return obstacle ?? (this.#lacksMemory ? failed(tooLargeToRead(this.#readBytes)) : null);
   }
 
-  /** A shortcut stops waiting when its lease ends, because other calls may be waiting for the keys that it holds. */
+  /**
+   * Runs a round. It ends while the client still waits, because only this node knows that no commit was sent. A shortcut
+   * stops waiting when its lease ends, because other calls may be waiting for the keys that it holds.
+   */
   #forEach(
     positions: readonly number[],
     task: (at: number) => Procedure<AttemptEnd | null>,
   ): Procedure<AttemptEnd | null> {
-    const { shortcut, createBy } = this.host;
+    const { shortcut, createBy, deadline } = this.host;
     const onReached = (slow: readonly number[]): AttemptEnd => {
-      for (const at of slow) shortcut!.onBusyKey(this.parts[at]!.key);
-      return TOO_SLOW;
+      for (const at of slow) shortcut?.onBusyKey(this.parts[at]!.key);
+      return failed(aboutKey(TOO_SLOW, this.parts[slow[0] ?? positions[0]!]!.key));
     };
-    return forEachKey(this.host, positions, task, shortcut && { at: createBy, onReached });
+    const at = shortcut ? createBy : deadline + ROUND_GRACE_MS;
+    return forEachKey(this.host, positions, task, { at, onReached });
   }
 
   /** Step 2. Returns null if every key that no intent protects is as the first round has found it. */

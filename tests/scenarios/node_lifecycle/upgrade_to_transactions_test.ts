@@ -139,6 +139,24 @@ Deno.test("upgrade: a last node that is rolled back after the others have marked
     await commitAt(upgrade, 2);
   }));
 
+Deno.test("upgrade: a transaction that waits for the last node commits, or is refused while it has time left", () =>
+  onUpgrade([NEW, NEW, OLD], async ({ cluster, world, boot, sleep }) => {
+    await cluster.stop(2);
+    Object.assign(world.network.faults, { delayMinMs: 30, delayMaxMs: 60 });
+    const client = await cluster.connect({ to: [0] });
+    const outcomes = new Set<string>();
+    const commits: Promise<unknown>[] = [];
+    // Some of these calls are about to time out when the upgrade completes.
+    for (let at = 0; at < 16; at++) {
+      const commit = client.atomic().increment(`a${at}`, 1).increment(`b${at}`, 1).commit();
+      commits.push(commit.then(() => outcomes.add("committed"), ({ code }) => outcomes.add(code)));
+      await sleep(300);
+    }
+    await boot(2, NEW);
+    await Promise.all(commits);
+    assertEquals(outcomes, new Set(["upgrading", "committed"]));
+  }));
+
 Deno.test("upgrade: a new node can join a cluster of old ones, even after transactions of its own", () =>
   onUpgrade([OLD, OLD], async (upgrade) => {
     await upgrade.boot(2, NEW);

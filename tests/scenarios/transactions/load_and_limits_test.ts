@@ -6,7 +6,7 @@ import { opening, readVersions } from "../../../net/test_cluster/instruments/eng
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import { openEngine } from "../../../storage/open.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
 import { transfer } from "../helpers/held_transactions.ts";
 import { failureOf, nodeName, onStage, others, replicasOf, statusOf } from "../helpers/stage.ts";
 
@@ -209,3 +209,20 @@ for (const fault of ["power", "store"]) {
       }
     }));
 }
+
+Deno.test("a transaction whose prepare is unanswered at its deadline fails definitely, and names the key", () =>
+  onStage({ nodes: 3 }, async ({ cluster, world, sleep }) => {
+    const client = await cluster.connect({ to: [0] });
+    const keys = Array.from({ length: 12 }, (_, at) => `k${at}`);
+    const commit = (timeoutMs: number) =>
+      keys.reduce((writes, key) => writes.increment(key, 1), client.atomic()).commit({ timeoutMs });
+    await commit(5_000);
+    await sleep(100);
+    world.network.partition([nodeName(1)], [nodeName(0), nodeName(2)]);
+    const { code, definite, message } = await failureOf(commit(300));
+    assertEquals([code, definite], ["timeout", true]);
+    assertMatch(message, /"k\d+"/);
+    world.heal();
+    await commit(5_000);
+    for (const key of keys) assertEquals((await client.get(key, { linearizable: true })).json(), 2);
+  }));
