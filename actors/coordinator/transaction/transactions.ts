@@ -174,7 +174,7 @@ class CallHost implements TransactionHost {
     onLogged?: (outcome: ChangeSuccess) => void,
   ): Procedure<AtomicOutcome> {
     let outcome = yield* this.#forward(key, part, onLogged);
-    while (needsBytes(outcome)) {
+    while (needsBytes(outcome) && outcome.code !== "too-large") {
       const maxAnswerBytes = withHeadroom(outcome.neededBytes);
       const changes = part.changes.map((inner) =>
         inner.kind === "commands" ? { ...inner, maxAnswerBytes } : inner

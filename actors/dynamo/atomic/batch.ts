@@ -32,7 +32,7 @@ import {
   liveAt,
 } from "./change.ts";
 import { type ChangeDraft, intentDotAfter, type IntentDraft, NO_VERSION } from "./draft.ts";
-import { encodeReport, isPrepare, nameState, type PartFindings } from "./part.ts";
+import { encodeReport, isPrepare, nameState, type PartFindings, type Prepare } from "./part.ts";
 
 /**
  * The answer to an atomic change. `values` is empty, except for a read and for a compare-and-set that did not match.
@@ -172,12 +172,8 @@ export class ChangeBatch {
       return effect;
     }
     this.#writtenBytes += effect.answer?.length ?? 0;
+    if (isPrepare(change) && effect.findings!.failedChecks.length === 0) return this.#prepare(change, effect);
     const { next, replacesAll = false } = effect;
-    if (isPrepare(change) && effect.findings!.failedChecks.length === 0) {
-      const written = next === undefined ? "same" : next;
-      this.intent = { attempt: change.attempt, next: written, replacesAll, isBlind: effect.isBlind === true };
-      return { ...effect, isWritten: true };
-    }
     if (next === undefined) return effect;
     this.#replacesAll ||= replacesAll;
     this.#isBlind ||= replacesAll && (effect.isBlind ?? isBlind(change, this.of.types));
@@ -188,6 +184,20 @@ export class ChangeBatch {
       writes: this.#state.writes + 1,
     };
     return effect;
+  }
+
+  #prepare(
+    { attempt, maxKeptBytes = Infinity }: Prepare,
+    effect: ChangeEffect,
+  ): ChangeEffect | ImpossibleChange {
+    const { current, others } = this.#state;
+    const keptBytes = others.reduce((sum, { value }) => sum + value.length, current?.value.length ?? 0);
+    if (keptBytes > maxKeptBytes) {
+      return new ImpossibleChange("too-large", "the old value is large", keptBytes);
+    }
+    const { next = "same", replacesAll = false, isBlind = false } = effect;
+    this.intent = { attempt, next, replacesAll, isBlind };
+    return { ...effect, isWritten: true, findings: { ...effect.findings!, keptBytes } };
   }
 
   #decide(change: AtomicChange): ChangeEffect | ImpossibleChange {
@@ -251,13 +261,13 @@ export class ChangeBatch {
 
   /** Returns the answer to a part. A state between two writes of the batch has no version, and so no name. */
   #report(
-    { failedChecks, hasFailedForGood, answers, expiresMs }: PartFindings,
+    { failedChecks, hasFailedForGood, answers, expiresMs, keptBytes }: PartFindings,
     { current, writes }: BatchState,
     created: CreatedChange | null,
   ): Uint8Array {
     const exists = current !== null;
     const encode = (state: string, isPlain: boolean) =>
-      encodeReport({ failedChecks, hasFailedForGood, answers, expiresMs, state, exists, isPlain });
+      encodeReport({ failedChecks, hasFailedForGood, answers, expiresMs, keptBytes, state, exists, isPlain });
     if (writes > 0) return encode(writes < this.#state.writes ? "" : nameState(created!.dot, exists), false);
     const winner = chooseWinner(this.#read.siblings);
     const isPlain = winner !== undefined && winner.ballot === undefined;

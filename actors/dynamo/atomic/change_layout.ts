@@ -134,6 +134,8 @@ const part = struct({
   holdMs: optional(4, u16),
   /** One more check, after `checks`: nobody may have written the key since this version. */
   watched: optional(8, watchedVersion),
+  /** If an intent would have to keep larger values than this, the part fails as `too-large`, with `neededBytes`. */
+  maxKeptBytes: optional(16, u32),
   checks: array(u16, sized(u32)),
   changes: array(u16, enclosed(u32, partChange)),
 });

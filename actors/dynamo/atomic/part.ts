@@ -28,6 +28,7 @@ import type { Dot } from "../object/version_vector.ts";
 import type { AtomicChange } from "./change_layout.ts";
 
 export type Part = AtomicChange & { readonly kind: "part" };
+export type Prepare = Part & { readonly attempt: TransactionAttempt };
 
 /** What running a part has found out. */
 export interface PartFindings {
@@ -39,6 +40,8 @@ export interface PartFindings {
   readonly answers: readonly (Uint8Array | null)[];
   /** When the value on which the part depends expires. Absent if it never does, or if the part depends on none. */
   readonly expiresMs?: number | undefined;
+  /** For a part that has stored an intent: the size of the old values, which were written again beside it. */
+  readonly keptBytes?: number | undefined;
 }
 
 export interface PartReport extends PartFindings {
@@ -60,6 +63,7 @@ const report: Layout<PartReport> = struct({
   expiresMs: optional(4, u64),
   hasWaited: option(8),
   exists: option(16),
+  keptBytes: optional(32, u32),
   state: text(u8),
   failedChecks: array(u16, u16),
   answers: array<Uint8Array | null>(u16, {
@@ -91,6 +95,6 @@ export function nameState({ writerId, counter }: Dot, exists: boolean): string {
 }
 
 /** Whether a change is a part that stores its effect as an intent. */
-export function isPrepare(change: AtomicChange): change is Part & { readonly attempt: TransactionAttempt } {
+export function isPrepare(change: AtomicChange): change is Prepare {
   return change.kind === "part" && change.attempt !== undefined && change.changes.length > 0;
 }

@@ -45,6 +45,13 @@ const TOO_SLOW: Failure = {
   message: "its owners have not answered in time",
   definite: true,
 };
+const TOO_LARGE_TO_KEEP = failed({
+  ok: false,
+  code: "too-large",
+  message:
+    `the values that the transaction changes or deletes have more than ${LIMITS.transactionBytes} bytes`,
+  definite: true,
+});
 const IN_DOUBT: AttemptEnd = {
   kind: "in-doubt",
   failure: {
@@ -67,6 +74,10 @@ export class Attempt {
   /** The size of the values that were read, and of the answers. */
   #readBytes = 0;
   #lacksMemory = false;
+  /** The size of the old values that the prepares write again, beside their intents. */
+  #keptBytes = 0;
+  /** The positions of the parts whose old values exceed their share of that size, and have been counted. */
+  readonly #oversized = new Set<number>();
 
   /** @param holdMs for how long leaders should delay younger writes of the keys that are read; 0 for not at all */
   constructor(
@@ -120,15 +131,20 @@ export class Attempt {
     return obstacle ?? (written.some((at) => hasFailedCheck(findings[at]!)) ? READ_CHANGED : null);
   }
 
-  /** Reads or prepares the parts at these positions. */
+  /**
+   * Reads or prepares the parts at these positions. A key with a large old value is prepared only once the size of all
+   * is known, so that a transaction beyond the limit fails before it has written much.
+   */
   *#beginAll(positions: readonly number[]): Procedure<AttemptEnd | null> {
-    const obstacle = yield* this.#forEach(positions, (at) => this.#begin(this.parts[at]!, at));
+    const begin = (at: number) => this.#begin(this.parts[at]!, at);
+    const obstacle = (yield* this.#forEach(positions, begin)) ??
+      (yield* this.#forEach(positions.filter((at) => this.#oversized.has(at)), begin));
     return obstacle ?? (this.#lacksMemory ? failed(tooLargeToRead(this.#readBytes)) : null);
   }
 
   /**
-   * Runs a round. It ends while the client still waits, because only this node knows that no commit was sent. A shortcut
-   * stops waiting when its lease ends, because other calls may be waiting for the keys that it holds.
+   * Runs a round. It ends while the client still waits, because only this node knows that no commit was sent. A
+   * shortcut stops waiting when its lease ends, because other calls may be waiting for the keys that it holds.
    */
   #forEach(
     positions: readonly number[],
@@ -162,10 +178,17 @@ export class Attempt {
   *#begin(part: TransactionPart, at: number): Procedure<AttemptEnd | null> {
     const { host } = this;
     const { key, checks, changes, watched } = part;
+    const isCounted = this.#oversized.has(at);
     const outcome = yield* changes.length > 0
-      ? this.#prepareKey(part)
+      ? this.#prepareKey(part, Math.floor(LIMITS.transactionBytes / (isCounted ? 1 : this.parts.length)))
       : host.read(key, { ...toChange(part), ...this.#asReader(this.holdMs) });
-    if (!outcome.ok) return this.#failAt(key, outcome);
+    if (!outcome.ok) {
+      if (outcome.code !== "too-large" || outcome.neededBytes === undefined) {
+        return this.#failAt(key, outcome);
+      }
+      this.#oversized.add(at);
+      return this.#keep(outcome.neededBytes);
+    }
     const report = decodeReport(outcome.answer);
     if (report.hasWaited) host.shortcut?.onBusyKey(key);
     if (watched && report.failedChecks.includes(checks.length)) return WATCH_BROKEN;
@@ -176,7 +199,13 @@ export class Attempt {
       ? { outcome: { ...outcome, values: [], answer: null }, report: { ...report, answers: [] } }
       : { outcome, report };
     const isHopeless = this.#readBytes > LIMITS.transactionBytes || (this.#lacksMemory && host.shortcut);
-    return isHopeless ? failed(tooLargeToRead(this.#readBytes)) : null;
+    if (isHopeless) return failed(tooLargeToRead(this.#readBytes));
+    return isCounted ? null : this.#keep(report.keptBytes ?? 0);
+  }
+
+  #keep(sizeBytes: number): AttemptEnd | null {
+    this.#keptBytes += sizeBytes;
+    return this.#keptBytes > LIMITS.transactionBytes ? TOO_LARGE_TO_KEEP : null;
   }
 
   #failAt(key: Uint8Array, failure: Failure): AttemptEnd {
@@ -185,10 +214,10 @@ export class Attempt {
   }
 
   /** Returns the outcome of a key's prepare. On the only node, that is known before the intent is synced. */
-  *#prepareKey(part: TransactionPart): Procedure<AtomicOutcome> {
+  *#prepareKey(part: TransactionPart, maxKeptBytes: number): Procedure<AtomicOutcome> {
     const { host } = this;
     const { key } = part;
-    const prepare = { ...toChange(part), attempt: this.id };
+    const prepare = { ...toChange(part), attempt: this.id, maxKeptBytes };
     let first: AtomicOutcome | undefined;
     let wake = () => {};
     const onOutcome = (outcome: AtomicOutcome) => {

@@ -2,6 +2,8 @@
 
 import { decodeLedger } from "../../../actors/dynamo/atomic/ledger.ts";
 import { isLedgerKey } from "../../../actors/dynamo/object/stored_key.ts";
+import { RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { PORT } from "../../../net/redis/testing/simulated.ts";
 import { opening, readVersions } from "../../../net/test_cluster/instruments/engines.ts";
 import { withChanges } from "../../../net/test_cluster/instruments/with_changes.ts";
 import { openEngine } from "../../../storage/open.ts";
@@ -225,4 +227,29 @@ Deno.test("a transaction whose prepare is unanswered at its deadline fails defin
     world.heal();
     await commit(5_000);
     for (const key of keys) assertEquals((await client.get(key, { linearizable: true })).json(), 2);
+  }));
+
+Deno.test("a transaction may replace 32 MiB of values, and fails above that before it has rewritten them", () =>
+  onStage({ nodes: 3, node: { resp: { port: PORT } } }, async ({ cluster, world }) => {
+    const client = await cluster.connect();
+    const large = others(LIMITS.transactionBytes / 2 ** 20).map((n) => `large${n}`);
+    const fill = () => client.setMany(large.map((key) => [key, new Uint8Array(2 ** 20)]));
+    const remove = (keys: string[]) =>
+      keys.reduce((writes, key) => writes.delete(key), client.atomic()).commit({ timeoutMs: 30_000 });
+    const countKeys = async () => (await Array.fromAsync(client.keys())).length;
+    await Promise.all([fill(), client.set("byte", "x")]);
+    const diskBytes = () =>
+      world.disk(nodeName(0)).snapshot().values().reduce((sum, file) => sum + (file?.length ?? 0), 0);
+    const bytesBefore = diskBytes();
+    const { code, definite } = await failureOf(remove([...large, "byte"]));
+    assertEquals([code, definite, await countKeys()], ["too-large", true, large.length + 1]);
+    assert(diskBytes() < bytesBefore + 2 ** 20, `${diskBytes() - bytesBefore} bytes were written`);
+    assertEquals([(await remove([...large, "absent"])).isCommitted, await countKeys()], [true, 1]);
+
+    await fill();
+    const redis = await RedisClient.connect(world.environment("redis").network, {
+      host: nodeName(1),
+      port: PORT,
+    });
+    assertEquals([await redis.ask(`DEL byte ${large.join(" ")}`), await countKeys()], [large.length + 1, 0]);
   }));
