@@ -28,6 +28,15 @@ export const TEST_TOOL_FOLDERS: readonly string[] = [
 /** An expensive test stands in a folder named `night`, anywhere in `tests/`. */
 const NIGHT_FOLDERS = [...findPaths("tests/**/night"), ...TEST_TOOL_FOLDERS];
 
+/**
+ * These tests of the night saturate a cluster, and must still meet the default timeouts of real clients. On two cores,
+ * any other test can make them miss those. So they run one at a time, after all others.
+ */
+export const SATURATING_TESTS: readonly string[] = [
+  "tests/real_processes/overload/night/bulk_load_test.ts",
+  "tests/real_processes/redis/night/long_pipeline_test.ts",
+];
+
 /** These tests need no installed tool and have no limit in real time, so they may wait for an idle core. */
 export const BACKGROUND_FOLDERS: readonly string[] = [
   "tests/budgets",
@@ -49,7 +58,7 @@ const SUITES: ReadonlyMap<string, { chosen: readonly string[]; ignored: readonly
   ["--short", { chosen: denoJson.test.include, ignored: [] }],
   ["--background", { chosen: BACKGROUND_FOLDERS, ignored: NIGHT_FOLDERS }],
   ["--foreground", { chosen: ["tests"], ignored: [...NIGHT_FOLDERS, ...BACKGROUND_FOLDERS] }],
-  ["--night", { chosen: [...NIGHT_FOLDERS, ...SHORTENED_TESTS], ignored: [] }],
+  ["--night", { chosen: [...NIGHT_FOLDERS, ...SHORTENED_TESTS], ignored: SATURATING_TESTS }],
 ]);
 
 /** With these, `Math.random`, Web Crypto and fast-check draw the same values in every run. */
@@ -97,19 +106,30 @@ export async function* joinDots(output: AsyncIterable<string>): AsyncGenerator<s
   yield rest;
 }
 
-if (import.meta.main) {
+/** Runs `deno test` for these arguments of the task, and returns its exit code. */
+async function run(given: readonly string[], variables: Record<string, string> = {}): Promise<number> {
   Deno.mkdirSync("dist", { recursive: true });
   const directory = Deno.makeTempDirSync({ dir: "dist", prefix: "tests-" });
   const isTerminal = Deno.stdout.isTerminal();
   const child = new Deno.Command(Deno.execPath(), {
-    args: argumentsOf(Deno.args, directory),
-    ...!isTerminal && { stdout: "piped", env: { NO_COLOR: "1" } },
+    args: argumentsOf(given, directory),
+    env: { ...variables, ...!isTerminal && { NO_COLOR: "1" } },
+    ...!isTerminal && { stdout: "piped" },
   }).spawn();
   if (!isTerminal) {
     await ReadableStream.from(joinDots(child.stdout.pipeThrough(new TextDecoderStream())))
-      .pipeThrough(new TextEncoderStream()).pipeTo(Deno.stdout.writable);
+      .pipeThrough(new TextEncoderStream()).pipeTo(Deno.stdout.writable, { preventClose: true });
   }
   const { code } = await child.status;
   Deno.removeSync(directory, { recursive: true });
-  Deno.exit(code);
+  return code;
+}
+
+if (import.meta.main) {
+  const codes = [await run(Deno.args)];
+  if (Deno.args.includes("--night")) {
+    const rest = Deno.args.filter((argument) => !SUITES.has(argument));
+    codes.push(await run([...SATURATING_TESTS, ...rest], { DENO_JOBS: "1" }));
+  }
+  Deno.exit(Math.max(...codes));
 }

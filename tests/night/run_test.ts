@@ -3,7 +3,7 @@ import denoJson from "../../deno.json" with { type: "json" };
 import { assert, assertEquals, assertMatch } from "../../storage/util/testing/assert.ts";
 import toolsJson from "../deno.json" with { type: "json" };
 import { outputOf, ROOT, Scratch } from "../real_processes/helpers/harness.ts";
-import { argumentsOf, BACKGROUND_FOLDERS, joinDots, TEST_TOOL_FOLDERS } from "../run.ts";
+import { argumentsOf, BACKGROUND_FOLDERS, joinDots, SATURATING_TESTS, TEST_TOOL_FOLDERS } from "../run.ts";
 
 const MANIFEST = JSON.stringify({ imports: { "fast-check": denoJson.imports["fast-check"] } });
 
@@ -51,6 +51,21 @@ Deno.test("--night runs the tests that --all and its three parts leave out, and 
   assertEquals(run("--background"), [0, "1 passed | 0 failed"]);
   assertEquals(run("--night"), [1, `0 passed | ${night.length} failed`]);
   assertEquals(run("--all", "--night"), [1, `3 passed | ${night.length} failed`]);
+});
+
+Deno.test("the tests that saturate a cluster run once, after all others, and their failure counts", () => {
+  using project = new Scratch();
+  writeIn(project, "tests/deno.json", "{}");
+  for (const path of TEST_TOOL_FOLDERS) writeIn(project, path, 'Deno.test("other", () => {});');
+  for (const path of SATURATING_TESTS) {
+    assert(Deno.statSync(new URL(`../../${path}`, import.meta.url)).isFile, path);
+    writeIn(project, path, 'Deno.test("load", () => Promise.reject(1));');
+  }
+  const { summary: [code], output } = runIn(project, "--night");
+  assertEquals(
+    [code, ...output.match(/\d+ passed \| \d+ failed/g)!],
+    [1, `${TEST_TOOL_FOLDERS.length} passed | 0 failed`, `0 passed | ${SATURATING_TESTS.length} failed`],
+  );
 });
 
 Deno.test("a variant that the day leaves out runs once at night, and when its file is named", () => {
