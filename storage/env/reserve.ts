@@ -50,9 +50,9 @@ const NAME = "reserve.denamo";
 const DELETES_SHARE = 1 / 4;
 /**
  * The fraction of the reserve that rewrites (records that neither add nor remove a value) may use. It counts towards
- * `DELETES_SHARE`.
+ * `DELETES_SHARE`. Intents leave room for their finishes, because a key stays held if its finish is refused.
  */
-const REWRITES_SHARE = DELETES_SHARE / 2;
+const REWRITES_SHARES = { intent: DELETES_SHARE / 4, rewrite: DELETES_SHARE / 2, finish: DELETES_SHARE };
 /**
  * The fraction of the reserve that the removal of tombstones may use. This and `DELETES_SHARE` together leave two
  * thirds for compaction.
@@ -73,9 +73,9 @@ const URGENT_MS = 60_000;
 
 /**
  * What a record does: adds a `value`, `delete`s one, or neither (`rewrite`). A `removal` garbage-collects a key with
- * its tombstones.
+ * its tombstones. A transaction that neither adds nor deletes a key's value rewrites it twice: `intent` and `finish`.
  */
-export type RecordEffect = "value" | "delete" | "rewrite" | "removal";
+export type RecordEffect = "value" | "delete" | "rewrite" | "intent" | "finish" | "removal";
 
 export function reservePath(directory: string): string {
   return `${directory}/${NAME}`;
@@ -183,8 +183,8 @@ export class Reserve {
       return true;
     }
     if (effect === "value" || this.#lentBytes + sizeBytes > DELETES_SHARE * this.wantedBytes) return false;
-    if (effect === "rewrite") {
-      if (this.#rewrittenBytes + sizeBytes > REWRITES_SHARE * this.wantedBytes) return false;
+    if (effect !== "delete") {
+      if (this.#rewrittenBytes + sizeBytes > REWRITES_SHARES[effect] * this.wantedBytes) return false;
       this.#rewrittenBytes += sizeBytes;
     }
     this.#lentBytes += sizeBytes;

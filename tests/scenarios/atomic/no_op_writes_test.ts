@@ -190,6 +190,7 @@ for (const full of [NODES, [1, 2]]) {
         for (const disk of full.map((node) => world.disk(nodeName(node)))) {
           disk.faults.capacityBytes = disk.usedBytes;
         }
+        for (const key of keys) await redis.ask(`DEL ${key}one ${key}two`); // transactions
         for (const command of ["EXPIRE $none 60", "DEL $gone", "SET $ other NX"]) {
           const replies = await redis.pipeline(keys.map((key) => command.replace("$", key)));
           assertMatch(`${replies.at(-1)}`, /^-CLUSTERDOWN/, command);
