@@ -66,7 +66,7 @@ export class RetryLoop {
       // time out, turning a definite failure into an unknown outcome.
       if (outcome.code === "overloaded") neededMs = Math.max(neededMs, clock.now() - beganAt);
       if (isOutage(outcome.code)) neededMs = Math.max(neededMs, MIN_ATTEMPT_MS);
-      // Such a retry succeeds only just after a member's start, when the cluster is at its slowest.
+      // An upgrade completes just after the last member has started, so the first commits are slow. Leave them time.
       if (outcome.code === "upgrading") neededMs = Math.max(neededMs, Math.min(MIN_LEFT_MS, timeoutMs / 2));
       if (againAt + neededMs >= deadline) return outcome;
       const end = await waitFor(clock, againAt, signal, (wake) => {

@@ -33,7 +33,7 @@ export interface KeyFinding {
 
 /** A commit that was sent just before the deadline may take this much longer, so that it need not end in doubt. */
 export const COMMIT_GRACE_MS = 200;
-/** A round waits this long past the deadline for a leader's reason to fail. The client waits longer. */
+/** A round ends this long after the deadline: late enough for the leaders' errors, and before the client gives up. */
 const ROUND_GRACE_MS = 100;
 
 const ABORTED: AttemptEnd = { kind: "aborted" };
