@@ -336,3 +336,14 @@ Deno.test("reserve: a flood of calls tries to refill it twice a second, and find
   await simulation.runFor(500);
   assertEquals([reserve.refusal, reserve.keptBytes], [null, MIB]);
 });
+
+Deno.test("reserve: intents leave room for other rewrites, and those for finishes and deletes", async () => {
+  for (const last of ["finish", "delete"] as const) {
+    const { reserve, room } = await madeReserve(MIB);
+    room(0);
+    const admittedKib = (["intent", "rewrite", last] as const).map((effect) =>
+      Array.from({ length: 1_024 }).filter(() => reserve.admit(KIB, () => effect)).length
+    );
+    assertEquals(admittedKib, [64, 64, 128], last);
+  }
+});

@@ -253,3 +253,17 @@ Deno.test("a transaction may replace 32 MiB of values, and fails above that befo
     });
     assertEquals([await redis.ask(`DEL byte ${large.join(" ")}`), await countKeys()], [large.length + 1, 0]);
   }));
+
+Deno.test("two racing DELs of more than 32 MiB count each key once, beside a slow member", () =>
+  onStage({ nodes: 3, node: { resp: { port: PORT } } }, async ({ cluster, world }) => {
+    const client = await cluster.connect();
+    const keys = others(LIMITS.transactionBytes / 2 ** 20 + 1).map((n) => `large${n}`);
+    await client.setMany(keys.map((key) => [key, new Uint8Array(2 ** 20)]));
+    Object.assign(world.disk(nodeName(2)).faults, { syncMinMs: 100, syncMaxMs: 200 });
+    const counts = await Promise.all([0, 1].map(async (node) => {
+      const address = { host: nodeName(node), port: PORT };
+      const redis = await RedisClient.connect(world.environment("redis").network, address);
+      return await redis.ask(`DEL ${keys.join(" ")}`) as number;
+    }));
+    assertEquals([counts[0]! + counts[1]!, await Array.fromAsync(client.keys())], [keys.length, []]);
+  }));
