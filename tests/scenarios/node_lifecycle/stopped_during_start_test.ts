@@ -2,7 +2,7 @@
 
 import { isPermanent } from "../../../actors/node/data_directory.ts";
 import { duplicateIdMessage, type NodeServices, onRemoved } from "../../../actors/node/wiring.ts";
-import { REMOVED, stopNode } from "../../../actors/node/state.ts";
+import { LEFT, REMOVED, stopNode } from "../../../actors/node/state.ts";
 import { Node } from "../../../net/server/node.ts";
 import { assertEquals, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { onStage } from "../helpers/stage.ts";
@@ -15,7 +15,11 @@ const NEWS = {
     onRemoved(services, false);
     return REMOVED;
   },
-  "has a twin"({ state, system }: NodeServices): string {
+  "has left"({ state, system }: NodeServices): string {
+    stopNode(state, system, LEFT);
+    return LEFT;
+  },
+  "shares its id"({ state, system }: NodeServices): string {
     stopNode(state, system, duplicateIdMessage(state));
     return duplicateIdMessage(state);
   },
@@ -27,13 +31,20 @@ for (const [name, tell] of Object.entries(NEWS)) {
       const environment = world.environment("outsider");
       let reason = "";
       const onServices = (services: NodeServices) => {
-        const { system } = services, start = system.start.bind(system);
-        // The news arrives just before the last actor starts.
-        const messenger = { name: "news", start: () => (reason = tell(services), {}) } as never;
+        const { system } = services;
+        const start = system.start.bind(system);
+        // This extra actor delivers the news just before the last actor starts.
+        const messenger = {
+          name: "news",
+          start() {
+            reason = tell(services);
+            return {};
+          },
+        } as never;
         system.start = (root) => start({ ...root, children: root.children.toSpliced(-1, 0, messenger) });
       };
       const error = await assertRejects(() => Node.start(OPTIONS, environment, { onServices }), Error);
-      assertEquals([error.message, isPermanent(error)], [reason, reason === REMOVED]);
+      assertEquals([error.message, isPermanent(error)], [reason, name !== "shares its id"]);
       await (await Node.start(OPTIONS, environment)).stop(); // the failed start has released its port and files
     }));
 }
