@@ -30,7 +30,6 @@ async function begin() {
   const { register, registrar } = openRegister(journal, {
     ring,
     address,
-    isOld: false,
     isConnected: () => true,
   }, system);
   const told: string[] = [];

@@ -2,7 +2,7 @@
 
 import * as attemptModule from "../../../actors/dynamo/transaction/attempt.ts";
 import { Leader } from "../../../actors/coordinator/atomic/leader.ts";
-import { TransactionGate } from "../../../actors/node/transaction_gate.ts";
+import * as splittingModule from "../../../net/redis/keys/splitting.ts";
 import type { Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import {
@@ -62,11 +62,7 @@ for (const [title, round] of Object.entries(ROUNDS)) {
   Deno.test(title, async () => assertEquals(await play((scene) => countWrong(scene, round, RACES)), 0));
 
   testWithSubstitutes(`planted bug: the commands run key by key; it is caught by: ${title}`, async () => {
-    substituteMethod(
-      TransactionGate.prototype,
-      "knock",
-      () => () => ({ message: "closed", isOpening: false }),
-    );
+    substitute(splittingModule, () => ({ prefersSplit: (_client, call) => call.keys.length > 1 }));
     assert(await play((scene) => countWrong(scene, round, SHORT_RACES)) > 0);
   });
 }
