@@ -80,13 +80,10 @@ function openWrite(
     (context && call.context === null ? BAD_CONTEXT : null);
 }
 
-/**
- * Validates the value that an atomic change carries, and unseals the causal context of a compare-and-set. A context
- * that a port has read for itself is not sealed, because it never leaves the cluster.
- */
+/** Validates the value that an atomic change carries, and unseals the causal context of a compare-and-set. */
 function openChange(seal: ContextSeal, call: PendingCall, request: KvChange): Failure | null {
   const { key, change } = request;
-  if (change.kind === "compareAndSet" && call.reply.contextFor !== "port") {
+  if (change.kind === "compareAndSet") {
     const context = seal.open(key, change.context);
     if (context === null) return BAD_CONTEXT;
     if (context !== change.context) call.request = { ...request, change: { ...change, context } };

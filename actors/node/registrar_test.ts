@@ -27,11 +27,7 @@ async function begin() {
   const ring = { ...alone, members: [member, { ...member, id: OTHER }] };
   const { environment, clock } = fake();
   const system = new ActorSystem<NodeDirectory>({ node: member.id, environment });
-  const { register, registrar } = openRegister(journal, {
-    ring,
-    address,
-    isConnected: () => true,
-  }, system);
+  const { register, registrar } = openRegister(journal, { ring, address }, system);
   const told: string[] = [];
   const store = {
     name: "replica_store",

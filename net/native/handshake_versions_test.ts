@@ -27,7 +27,7 @@ Deno.test("handshake: if the major versions differ, the refusal names the side t
   }
 });
 
-Deno.test("handshake: a node refuses protocol 9.0, and accepts 9.1", async () => {
+Deno.test("handshake: a node refuses protocol 9.1, and accepts 9.2", async () => {
   const { simulation } = await cluster(1);
   const greetAs = async (minor: number) => {
     const channel = new Channel(await dial(simulation, 1), simulation.environment("c").clock);
@@ -35,20 +35,20 @@ Deno.test("handshake: a node refuses protocol 9.0, and accepts 9.1", async () =>
     return channel.writer.minor;
   };
   await assertRejects(
-    () => greetAs(0),
+    () => greetAs(1),
     HandshakeRefused,
     "the connecting side is too old; upgrade nodes and clients one release at a time",
   );
-  assertEquals(await greetAs(1), 1);
+  assertEquals(await greetAs(2), 2);
 });
 
-Deno.test("handshake: the connecting side refuses a node that welcomes it with protocol 9.0", async () => {
+Deno.test("handshake: the connecting side refuses a node that welcomes it with protocol 9.1", async () => {
   const { simulation, nodes } = await cluster(1);
   const { network, clock } = simulation.environment("n2");
   const listener = await simulation.complete(network.listen({ host: "n2", port: 3001 }));
   const connection = await dial(simulation, 2);
   const oldNode = new Channel((await simulation.complete(listener.accept()))!, clock);
-  oldNode.send(WELCOME, { number: 0 }, { version: { major: 9, minor: 0 }, nodeInfo: nodes[0]!.nodeInfo });
+  oldNode.send(WELCOME, { number: 0 }, { version: { major: 9, minor: 1 }, nodeInfo: nodes[0]!.nodeInfo });
   const greeting = simulation.complete(
     greet(new Channel(connection, simulation.environment("c").clock), null),
   );

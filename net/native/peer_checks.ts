@@ -49,7 +49,7 @@ function faultOfContent(change: AtomicChange): string | null {
   }
   if (change.kind === "commands") {
     if (change.calls.length > LIMITS.stepBytes) return "the commands are too large";
-    if (change.inputs?.some(({ held }) => held && validateValue(held.value))) return "an input is too large";
+    if (change.inputs !== undefined) return "the commands bring the values of other keys";
   }
   return "value" in change ? validateValue(change.value)?.message ?? null : null;
 }

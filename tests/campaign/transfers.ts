@@ -3,17 +3,13 @@
  * effect on both keys or on neither, the accounts always add up to 0, and one of them counts the commits.
  */
 
-import { type Client, DenamoError } from "../../mod.ts";
+import type { Client } from "../../mod.ts";
 import { sleep } from "../real_processes/helpers/harness.ts";
 
 const PAUSE_MS = 20;
 
 /** Clients that try transactions all the time. Each one has its own accounts, and ends at its first problem. */
 export class Transfers implements AsyncDisposable {
-  /** Which outcome the cluster owes. While the upgrade completes, a transaction may have `either`. */
-  expected: "upgrading" | "either" | "committed";
-  /** How many transactions were refused because of the upgrade. */
-  refused = 0;
   /** The failed calls and wrong answers, one line each. */
   readonly problems: string[] = [];
   /** How many transactions each client has committed. */
@@ -22,18 +18,13 @@ export class Transfers implements AsyncDisposable {
   #isStopping = false;
 
   /** Begins to transfer. The clients are closed in the end. */
-  constructor(readonly clients: readonly Client[], expected: Transfers["expected"]) {
-    this.expected = expected;
+  constructor(readonly clients: readonly Client[]) {
     this.#commits = clients.map(() => 0);
     this.#loops = clients.map((client, index) => this.#work(client, index));
   }
 
   get committed(): number {
     return this.#commits.reduce((sum, commits) => sum + commits, 0);
-  }
-
-  get hasEveryClientCommitted(): boolean {
-    return this.#commits.every((commits) => commits > 0);
   }
 
   async stop(): Promise<void> {
@@ -50,7 +41,8 @@ export class Transfers implements AsyncDisposable {
     const accounts = [`payer-${index}`, `payee-${index}`] as const;
     try {
       while (!this.#isStopping) {
-        if (await this.#transfer(client, accounts)) this.#commits[index]!++;
+        await client.atomic().increment(accounts[0], -1).increment(accounts[1], 1).commit();
+        this.#commits[index]!++;
         const results = await Promise.all(accounts.map((key) => client.get(key, { linearizable: true })));
         const [paid, received] = results.map((result) => Math.abs(Number(result.text() ?? 0)));
         if (paid !== this.#commits[index] || received !== paid) {
@@ -63,22 +55,5 @@ export class Transfers implements AsyncDisposable {
     } catch (error) {
       this.problems.push(`${accounts[0]}: ${error}`);
     }
-  }
-
-  /** Returns whether the transfer has committed. Throws if its outcome is not the expected one. */
-  async #transfer(client: Client, [payer, payee]: readonly [string, string]): Promise<boolean> {
-    const mayBeRefused = this.expected !== "committed";
-    try {
-      await client.atomic().increment(payer, -1).increment(payee, 1).commit();
-    } catch (error) {
-      const isUpgrading = error instanceof DenamoError && error.code === "upgrading" && error.definite;
-      if (!isUpgrading || !mayBeRefused) throw error;
-      this.refused++;
-      return false;
-    }
-    if (this.expected === "upgrading") {
-      throw new Error("a transaction has committed before the upgrade was complete");
-    }
-    return true;
   }
 }

@@ -1,4 +1,4 @@
-/** Tests the kind `commands` in a batch: WATCH, siblings, rights, time, inputs, and steps that are aborted. */
+/** Tests the kind `commands` in a batch: WATCH, siblings, rights, time, and steps that are aborted. */
 
 import { redisExecutor } from "../../../net/redis/executor.ts";
 import { needsNoSpace } from "../../calls/executor.ts";
@@ -7,7 +7,6 @@ import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { encodeEntries } from "../../../storage/collections/entries.ts";
-import { COLLECTION_CONTENT_TYPES } from "../../../storage/collections/key_value.ts";
 import { shownValues, winningValue } from "../object/conflicts.ts";
 import { merge } from "../object/merge.ts";
 import type { StoredObject } from "../object/object.ts";
@@ -174,26 +173,6 @@ Deno.test("without `mayWrite`, a step reads, and each command that writes is ref
 Deno.test("without the cluster's time, only a step that needs the time fails, and it fails as a whole", () => {
   const steps = ["HSET k f 1", commands("HSET k g 1", "EXPIRE k 9"), "SET k v PXAT 500", "TTL k", "HLEN k"];
   assertEquals(run(null, steps, null).replies, [":1", "unavailable", "unavailable", ":-1", ":1"]);
-});
-
-Deno.test("a step reads its other keys from `inputs`, and its own key from the leader's read", () => {
-  const setOf = (line: string) => ({
-    value: after(null, line).siblings[0]!.value,
-    contentType: COLLECTION_CONTENT_TYPES.set,
-  });
-  const inputs = [
-    { name: encodeUtf8("a"), held: setOf("SADD k x") },
-    { name: encodeUtf8("none"), held: null },
-    { name: OF.key, held: setOf("SADD k stale") },
-  ];
-  const store = (line: string) => ({ ...commands(line), inputs });
-  const steps = ["SADD k y", store("SUNIONSTORE k k a none"), "SMEMBERS k", store("SUNIONSTORE k b")];
-  assertEquals(run(null, steps).replies, [":1", ":2", "*2 $1 x $1 y", "bad-request"]);
-});
-
-Deno.test("a step cannot store an input with a content type that no replica could decode", () => {
-  const inputs = [{ name: encodeUtf8("a"), held: { value: encodeUtf8("v"), contentType: "text/\nplain" } }];
-  assertEquals(run(null, [{ ...commands("COPY a k"), inputs }]).replies, ["bad-request"]);
 });
 
 Deno.test("FAULTS 85: an aborted step leaves no trace, and the other changes of its batch take effect", () => {

@@ -22,6 +22,7 @@ Deno.test("real processes: three nodes go from a commit to the checkout and back
   const world = new CliWorld();
   assertEquals(await upgradeRun(UPGRADE, world), [], world.stdout);
   assertMatch(world.stdout, /( runs the checkout\n[^]*){3}( runs HEAD\n[^]*){3} [1-9]\d* atomic calls/);
+  assertMatch(world.stdout, /(\b[1-9]\d* transactions committed during the restart\n[^]*){6}/);
   assertMatch(world.stdout, /\n[1-9]\d* Redis commands/);
 });
 

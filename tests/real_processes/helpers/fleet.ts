@@ -140,11 +140,7 @@ export class Fleet implements AsyncDisposable {
   }
 
   /** Start or restart a node on its directory, from the source in `root`. Resolves when the node serves requests. */
-  async boot(
-    place: NodeNumber,
-    root = this.#options.root,
-    runtimeFlags: readonly string[] = [],
-  ): Promise<void> {
+  async boot(place: NodeNumber, root = this.#options.root): Promise<void> {
     const { flags = [], hasRedis, program, profiled, logLevel = "warn", onLog } = this.#options;
     const where = ["--port", String(this.ports[place]), "--storage-path", this.directory(place)];
     if (hasRedis) where.push("--resp-port", String(this.redisPorts[place]));
@@ -162,7 +158,6 @@ export class Fleet implements AsyncDisposable {
       variables: this.#options.variables,
       runtimeFlags: [
         ...this.#options.runtimeFlags ?? [],
-        ...runtimeFlags,
         ...this.wires?.runtimeFlagsOf(place) ?? [],
         ...profiled?.includes(place) ? profiler : [],
       ],

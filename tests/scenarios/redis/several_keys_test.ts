@@ -2,8 +2,16 @@
 
 import * as attemptModule from "../../../actors/dynamo/transaction/attempt.ts";
 import { Leader } from "../../../actors/coordinator/atomic/leader.ts";
+import type { CommandClient } from "../../../net/redis/client/command_client.ts";
+import { keysOf } from "../../../net/redis/datatypes/command.ts";
+import type { RedisReply } from "../../../net/redis/datatypes/reply.ts";
+import { findDataCommand } from "../../../net/redis/datatypes/step.ts";
+import { runAtomically } from "../../../net/redis/keys/atomic_run.ts";
+import * as keyByKeyModule from "../../../net/redis/keys/key_by_key.ts";
+import { isDivisible, type KeyCommand } from "../../../net/redis/keys/plan.ts";
 import * as splittingModule from "../../../net/redis/keys/splitting.ts";
 import type { Answer, RedisClient } from "../../../net/redis/testing/redis_client.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import {
   substitute,
@@ -58,11 +66,29 @@ async function countWrong({ connect }: RedisScene, round: Round, count: number):
   return wrong;
 }
 
+/** Runs SMOVE or RENAME without isolation: first writes the destination, and then removes the source. */
+async function moveInTwoSteps(client: CommandClient, { words, database }: KeyCommand): Promise<RedisReply> {
+  const [name, source, destination, member] = words.map((word) => decodeUtf8(word));
+  const lines = name === "SMOVE"
+    ? [`SADD ${destination} ${member}`, `SREM ${source} ${member}`]
+    : [`COPY ${source} ${destination}`, `DEL ${source}`];
+  for (const line of lines) {
+    const words = line.split(" ").map((word) => encodeUtf8(word));
+    const command = findDataCommand(words)!;
+    await runAtomically(client, [{ command, words, keys: keysOf(command, words), database }]);
+  }
+  return name === "SMOVE" ? 1 : "OK";
+}
+
 for (const [title, round] of Object.entries(ROUNDS)) {
   Deno.test(title, async () => assertEquals(await play((scene) => countWrong(scene, round, RACES)), 0));
 
   testWithSubstitutes(`planted bug: the commands run key by key; it is caught by: ${title}`, async () => {
     substitute(splittingModule, () => ({ prefersSplit: (_client, call) => call.keys.length > 1 }));
+    substitute(keyByKeyModule, (original) => ({
+      runKeyByKey: (client, call) =>
+        isDivisible(call) ? original.runKeyByKey(client, call) : moveInTwoSteps(client, call),
+    }));
     assert(await play((scene) => countWrong(scene, round, SHORT_RACES)) > 0);
   });
 }
