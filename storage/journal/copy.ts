@@ -74,7 +74,7 @@ async function removeAll(disk: Disk, path: string): Promise<void> {
   }
 }
 
-/** Copy the complete segments and the newest one, with all records that were written so far. */
+/** Link the complete segments before this call returns, and copy the newest one up to its given size. */
 export async function copySegments(
   options: JournalOptions,
   directory: string,
