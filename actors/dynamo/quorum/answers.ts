@@ -10,7 +10,6 @@ import {
   optional,
   recurringHex,
   rest,
-  since,
   struct,
   u32,
   u64,
@@ -100,9 +99,9 @@ export type WriteRefusal = typeof WRITE_REFUSALS[number];
 
 /**
  * Set in the acknowledgement of a leader's write, unless the replica holds a sibling that the leader has not seen
- * (`actors/dynamo/atomic/unseen.ts`). An older replica never sets it, and so counts as holding one.
+ * (`actors/dynamo/atomic/unseen.ts`).
  */
-const hasNoUnseen = since(2, option(2), undefined);
+const hasNoUnseen = option(2);
 
 /**
  * A replica's answer to a write. If `ok` is true, the write is as durable as the setting `storage.sync` demands. If
