@@ -13,7 +13,7 @@ import type {
   BackupOutcome,
   BackupProgress,
   LastBackup,
-} from "../messages/operator_protocol.ts";
+} from "../messages/backup_protocol.ts";
 
 /** Creates, reads and removes the files of a node's backups. */
 export interface BackupFiles {

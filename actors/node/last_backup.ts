@@ -2,7 +2,7 @@
 
 import { encodeWhole, hex, struct, u64 } from "../../storage/util/binary.ts";
 import { readWhole } from "../../storage/util/byte_reader.ts";
-import type { BackupPosition } from "../messages/operator_protocol.ts";
+import type { BackupPosition } from "../messages/backup_protocol.ts";
 import type { NodeJournal } from "./node_journal.ts";
 
 export interface SavedBackup extends BackupPosition {
