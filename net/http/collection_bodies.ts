@@ -20,7 +20,8 @@ import {
 import type { SiblingValue } from "../../actors/dynamo/object/object.ts";
 import { encodeUtf8 } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
-import { accepts, mediaTypeOf, refusal } from "./http_message.ts";
+import type { Accept } from "./accept.ts";
+import { mediaTypeOf, refusal } from "./http_message.ts";
 import { parseJson } from "./parse_json.ts";
 import { isLarge } from "../../actors/calls/large_calls.ts";
 import { type ConvertingCall, scheduleConversion } from "./conversion.ts";
@@ -46,16 +47,16 @@ export function isCollection({ contentType }: TypedBytes): boolean {
   return contentType !== undefined && redisTypeOf({ contentType }) !== "string";
 }
 
-/** A collection is sent as JSON, unless the client accepts only its stored bytes. */
-export function wantsReadable(stored: TypedBytes, accept: string | undefined): boolean {
+/** A collection is sent as JSON, unless the client prefers its stored bytes. */
+export function wantsReadable(stored: TypedBytes, accept: Accept): boolean {
   if (!isCollection(stored)) return false;
   const contentType = stored.contentType!;
-  return accepts(accept, `${contentType}+json`) ||
-    !(accepts(accept, contentType) || accepts(accept, "application/octet-stream"));
+  const asStored = accept.named(contentType) ?? accept.weightOf("application/octet-stream") ?? 0;
+  return (accept.weightOf(`${contentType}+json`) ?? 0) >= asStored;
 }
 
 /** Converts a stored value to a response body: a collection becomes JSON if `accept` allows it. */
-export function toBody<T extends TypedBytes>(stored: T, accept: string | undefined): T {
+export function toBody<T extends TypedBytes>(stored: T, accept: Accept): T {
   const { value, contentType } = stored;
   const readable = wantsReadable(stored, accept) ? collectionJson(value, contentType) : null;
   return readable === null ? stored : { ...stored, value: readable, contentType: `${contentType}+json` };

@@ -1,3 +1,4 @@
+import { Accept } from "./accept.ts";
 import { meetsIfNoneMatch, parsePreconditions } from "./conditions.ts";
 import { type HttpAnswer, type HttpError, type HttpRequest, plain, tagOf } from "./http_message.ts";
 import { type Route, route } from "./route.ts";
@@ -47,8 +48,11 @@ export function pageRoutes(): readonly Route[] {
 }
 
 /** Whether a browser is opening the dashboard. */
-export function isPageLoad({ method, target, headers: { accept = "" } }: HttpRequest): boolean {
-  return method === "GET" && splitTarget(target).path === "/" && accept.includes("text/html");
+export function isPageLoad({ method, target, headers }: HttpRequest): boolean {
+  if (method !== "GET" || splitTarget(target).path !== "/") return false;
+  const accept = new Accept(headers.accept);
+  const html = accept.named("text/html") ?? 0;
+  return html > 0 && html >= (accept.weightOf("application/json") ?? 0);
 }
 
 /** Answers a refused {@link isPageLoad} with a sentence in place of JSON, because a person will read the response. */
