@@ -4,6 +4,7 @@ import type { PlannedChange, PlannedCheck } from "../../actors/calls/transaction
 import { storedKeyOf } from "../../actors/dynamo/object/stored_key.ts";
 import type { GetSuccess } from "../../actors/messages/coordinator_protocol.ts";
 import type { Clock } from "../../storage/env/environment.ts";
+import { sleep } from "../../storage/env/sleep.ts";
 import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { crc32c } from "../../storage/util/crc32c.ts";
 import { planDelete, type PlannedOverwrite, planSet } from "./atomic_operation.ts";
@@ -16,7 +17,7 @@ import type { Value } from "./values.ts";
 
 /**
  * The argument of the function that `Client.transact` runs. Its writes are sent only after the function has returned.
- * It must not be used after that.
+ * If one of its calls is still unfinished then, nothing is written. It must not be used after that.
  */
 export interface TransactionScope {
   /**
@@ -41,6 +42,8 @@ export class TransactionRun implements TransactionScope {
   readonly #writes = new Map<string, PlannedOverwrite>();
   readonly #read: Read;
   readonly #clock: Clock;
+  #unfinishedReads = 0;
+  #callCount = 0;
   #hasEnded = false;
 
   constructor(read: Read, clock: Clock) {
@@ -67,6 +70,15 @@ export class TransactionRun implements TransactionScope {
     this.#write(planDelete(key));
   }
 
+  /** Whether work that the function has not awaited still uses the run. Call this as soon as the function returns. */
+  async isStillUsed(): Promise<boolean> {
+    if (this.#unfinishedReads > 0) return true;
+    const callCount = this.#callCount;
+    // A read may just have finished, while the code that awaits it has not continued yet.
+    await sleep(this.#clock, 0);
+    return this.#callCount > callCount;
+  }
+
   /** Ends the run. Returns a check for each key whose value the function has seen, and the last write of each key. */
   end(): { readonly checks: readonly PlannedCheck[]; readonly writes: readonly PlannedChange[] } {
     this.#hasEnded = true;
@@ -74,13 +86,16 @@ export class TransactionRun implements TransactionScope {
   }
 
   async #get<T>(key: Uint8Array): Promise<GetResult<T>> {
-    this.#refuseIfEnded();
+    this.#beginCall();
     const name = decodeLatin1(key);
     const own = this.#writes.get(name);
     if (own !== undefined) return new GetResult(showOwnWrite(own, this.#clock.wall()), true);
     const read = this.#reads.get(name) ?? this.#readFromCluster(key, name);
     this.#reads.set(name, read);
-    return new GetResult(unwrap(await read), true);
+    this.#unfinishedReads++;
+    const outcome = await read;
+    this.#unfinishedReads--;
+    return new GetResult(unwrap(outcome), true);
   }
 
   async #readFromCluster(key: Uint8Array, name: string): Promise<Outcome<GetSuccess>> {
@@ -91,12 +106,13 @@ export class TransactionRun implements TransactionScope {
   }
 
   #write(write: PlannedOverwrite): void {
-    this.#refuseIfEnded();
+    this.#beginCall();
     this.#writes.set(decodeLatin1(write.key), write);
   }
 
-  #refuseIfEnded(): void {
+  #beginCall(): void {
     if (this.#hasEnded) refuse("the transaction has ended; its function must await all work that uses it");
+    this.#callCount++;
   }
 }
 

@@ -3,7 +3,13 @@
 import type { Client } from "../../../net/client/client.ts";
 import { DenamoError } from "../../../net/client/errors.ts";
 import type { TransactionScope } from "../../../net/client/transaction.ts";
-import { assert, assertEquals, assertRejects, assertThrows } from "../../../storage/util/testing/assert.ts";
+import {
+  assert,
+  assertEquals,
+  assertMatch,
+  assertRejects,
+  assertThrows,
+} from "../../../storage/util/testing/assert.ts";
 import { failureOf, nodeName, onStage, others } from "../helpers/stage.ts";
 
 async function moveOne(tx: TransactionScope): Promise<number> {
@@ -97,6 +103,108 @@ Deno.test("a function that outlasts the timeout, or always loses, fails definite
       ["timeout", true, "overloaded", true],
     );
     assertEquals((await client.get("b")).exists, false);
+  }));
+
+async function add(tx: TransactionScope, key: string, amount: number): Promise<void> {
+  tx.set(key, ((await tx.get<number>(key)).json() ?? 0) + amount);
+}
+
+/** Like `add`, but the write follows the read only after the results of several helpers have been awaited. */
+async function addIndirectly(tx: TransactionScope, key: string, amount: number): Promise<void> {
+  let balance = (await tx.get<number>(key)).json() ?? 0;
+  for (let depth = 0; depth < 20; depth++) balance = await balance;
+  tx.set(key, balance + amount);
+}
+
+const FORGETFUL: Readonly<Record<string, (tx: TransactionScope) => Promise<void>>> = {
+  async "a read from the cluster"(tx) {
+    await add(tx, "a", -10);
+    void add(tx, "b", 10);
+  },
+  async "a repeated read"(tx) {
+    await tx.getMany(["a", "b"]);
+    await add(tx, "a", -10);
+    void add(tx, "b", 10);
+  },
+  async "a read of its own write"(tx) {
+    await add(tx, "a", -10);
+    void add(tx, "a", 10);
+  },
+  async "a write after a read that has just finished"(tx) {
+    void addIndirectly(tx, "a", 10);
+    tx.set("b", (await tx.get<number>("a")).json() ?? -10);
+  },
+};
+
+for (const [forgotten, body] of Object.entries(FORGETFUL)) {
+  Deno.test(`a function that does not await ${forgotten} writes nothing, and is told so`, () =>
+    onStage({ nodes: 1 }, async ({ cluster, sleep }) => {
+      const client = await cluster.connect();
+      const { code, definite, message } = await failureOf(client.transact(body));
+      assertEquals([code, definite], ["bad-request", true]);
+      assertMatch(message, /an await is missing/);
+      await sleep(1_000);
+      assertEquals(await balancesOf(client), [undefined, undefined]);
+    }));
+}
+
+Deno.test("a function that throws while another of its calls is unfinished reports its own error", () =>
+  onStage({ nodes: 1 }, async ({ cluster }) => {
+    const client = await cluster.connect();
+    const failing = client.transact((tx) => Promise.all([add(tx, "a", 1), Promise.reject(new RangeError())]));
+    await assertRejects(() => failing, RangeError);
+    assertEquals(await balancesOf(client), [undefined, undefined]);
+  }));
+
+for (const code of ["timeout", "aborted"]) {
+  Deno.test(`a function that hangs fails as ${code}, gives up its turn, and writes nothing later`, () =>
+    onStage({ nodes: 1 }, async ({ cluster, sleep }) => {
+      const client = await cluster.connect();
+      const hang = Promise.withResolvers<void>();
+      const controller = new AbortController();
+      /** Loses its first run, so that the second one has the turn on the key. */
+      const afterConflict = (then: () => unknown) => {
+        let runs = 0;
+        return async (tx: TransactionScope) => {
+          await moveOne(tx);
+          await (runs++ === 0 ? client.increment("a") : then());
+        };
+      };
+      let failure: DenamoError | undefined;
+      const options = { timeoutMs: code === "timeout" ? 1_000 : 60_000, signal: controller.signal };
+      void failureOf(client.transact(afterConflict(() => hang.promise), options)).then((error) =>
+        failure = error
+      );
+      await sleep(500);
+      if (code === "aborted") controller.abort();
+      await sleep(600);
+      assertEquals([failure?.code, failure?.definite], [code, true]);
+      await client.transact(afterConflict(() => {}));
+      hang.resolve();
+      await sleep(1_000);
+      assertEquals(await balancesOf(client), [1, 1]);
+    }));
+}
+
+Deno.test("a function that keeps changing its read key through the client is told so, unlike one that loses to others", () =>
+  onStage({ nodes: 1 }, async ({ cluster }) => {
+    const [client, other] = [await cluster.connect(), await cluster.connect()];
+    const messageAfter = async (change: () => Promise<unknown>) =>
+      (await failureOf(client.transact((tx) => moveOne(tx).then(change)))).message;
+    const changes = [
+      () => client.increment("a"),
+      () => client.set("a", 1),
+      () => client.setMany([["a", 1]]),
+      () => client.atomic().increment("a").commit(),
+    ];
+    for (const change of changes) {
+      assertMatch(
+        await messageAfter(change),
+        /same client kept changing the key "a".*through the transaction/,
+      );
+    }
+    const changeElsewhere = () => client.set("c", 1).then(() => other.increment("a"));
+    assertMatch(await messageAfter(changeElsewhere), /: other calls kept changing/);
   }));
 
 Deno.test("a function never runs again after a commit in doubt", () =>
