@@ -72,7 +72,10 @@ function lostWrites(ring: Ring, named: readonly NodeId[]): string[] {
   if (atRisk.length === 0) return [];
   const copies = atRisk.every(({ length }) => length === 1) ? "the only copy" : "two or more copies";
   const partitions = counted(atRisk.length, "partition");
-  return [`the lost members hold ${copies} of ${partitions}, so removing them can lose acknowledged writes`];
+  return [
+    `the lost members hold ${copies} of ${partitions}, so removing them can lose acknowledged writes, ` +
+    "and can leave a transaction partly applied, even if its keys are in other partitions",
+  ];
 }
 
 function fewerCopies(ring: Ring, { before, after }: Forecast): string[] {

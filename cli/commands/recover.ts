@@ -14,6 +14,7 @@ export const recover = command({
     "first writes a report: copy the reports to all survivors, and run it again on each. It shows what will be\n" +
     "lost, and asks for confirmation. Then start the survivors as usual, let empty nodes join, and run\n" +
     "denamo rebalance. The old state is kept inside PATH.\n" +
+    "Losing two owners of its ledger can leave a transaction partly applied, even if its keys lost nothing.\n" +
     "The command is refused while a lost member still responds. If it fails or is interrupted, run it again.\n" +
     "If a majority survives, use denamo replace or force-remove instead.",
   examples: ["recover /var/lib/denamo/data --lost node2.example:3001,node3.example:3001"],
@@ -112,6 +113,7 @@ function describePlan({ ring, survivors, lost, empty, partial }: RecoveryPlan): 
       ? []
       : [some(partial, "have only partly transferred, damaged or older copies left")],
     "recent writes, deletes and user changes may be lost; counters and fencing tokens may go backwards",
+    "a transaction whose ledger has lost two owners may be left partly applied, even if its keys lost nothing",
     ...fewestCopies(ring) < ring.n
       ? [`some keys have only ${fewestCopies(ring)} of ${ring.n} copies, until you add nodes and rebalance`]
       : [],

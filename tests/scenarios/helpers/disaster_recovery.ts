@@ -92,6 +92,7 @@ export function recoverBesideLeftovers(): Promise<void> {
     await Promise.all([survivor.close(), lost.close()]);
     const plan = await recoverAll(stage, [0], recoverWithout(1));
     assertMatch(plan, new RegExp(`8 of 16 partitions have no copy left.*\\b${partition}\\b`));
+    assertMatch(plan, /ledger has lost two owners may be left partly applied/);
     assertEquals(await findKeys(stage), KEYS.filter((key) => owners.get(key)![0] === 0));
   });
 }

@@ -322,7 +322,7 @@ Deno.test("force-remove needs a confirmation to give up two copies, also if one 
   withBrake("abcde", 5, async (machines, brake) => {
     await fill(machines.stage);
     const ids = await machines.lose(3, 4);
-    assertMatch(await machines.ask("forceRemove", { ids }), /^unconfirmed/);
+    assertMatch(await machines.ask("forceRemove", { ids }), /^unconfirmed.*a transaction partly applied/);
     brake.limit = 0;
     await machines.succeed("forceRemove", { ids: ids.slice(0, 1) });
     assertMatch(await machines.ask("forceRemove", { ids: ids.slice(1) }), /^unconfirmed/);
