@@ -125,25 +125,6 @@ export class BenchCluster implements AsyncDisposable {
     }
   }
 
-  /** Waits until no node has compaction debt, but at most `seconds`. Returns a sentence that says how it went. */
-  async awaitCompaction(seconds: number): Promise<string> {
-    const debt = async () => sum(await this.usage(), "debtBytes") / this.size;
-    const startedAt = performance.now();
-    const waitedS = () => (performance.now() - startedAt) / 1000;
-    const first = await debt();
-    if (first === 0) return "The fill left no compaction debt.";
-    let left = first;
-    for (; left > 0 && waitedS() < seconds; left = await debt()) {
-      progress.show(Math.max(0, 1 - left / first), `compaction has ${mib(left)} MiB left on each node`);
-      await sleep(1_000);
-    }
-    const outcome = left > 0
-      ? `${mib(left)} MiB were left, and that work counts in the figures`
-      : "it was paid";
-    const wait = `After an idle wait of ${Math.round(waitedS())} s`;
-    return `The fill left ${mib(first)} MiB of compaction debt per node. ${wait} ${outcome}.`;
-  }
-
   /** The resources that each node uses now. */
   usage(): Promise<NodeUsage[]> {
     return Promise.all(this.fleet.servers.map(async ({ pid }, number) => {

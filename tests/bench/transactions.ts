@@ -138,7 +138,7 @@ async function runCallers(
 }
 
 /** @throws {Error} if the transfers have created or destroyed money */
-export async function checkTotal(client: Client, accounts: number): Promise<void> {
+async function checkTotal(client: Client, accounts: number): Promise<void> {
   const keys = Array.from({ length: accounts }, (_, number) => `account:${number}`);
   const balances = await client.getMany<number>(keys, { ...PATIENT, linearizable: true });
   const total = balances.reduce((sum, balance) => sum + (balance.json() ?? 0), 0);
