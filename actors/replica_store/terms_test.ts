@@ -193,6 +193,8 @@ Deno.test("terms: a full disk takes terms, rewrites and deletes, and leads only 
   const space = {
     refusal: null as string | null,
     admit: (_: number, findEffect: () => string) => space.refusal === null || findEffect() !== "value",
+    mayHold: () => true,
+    onHeld() {},
     release() {},
     needsSpace: false,
   };

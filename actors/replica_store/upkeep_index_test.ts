@@ -253,7 +253,14 @@ Deno.test("index: a key that is too long for a saved leaf is refused, and its pa
 
 Deno.test("index: the tree rebuild waits while the disk has no space for its records", async () => {
   let hasSpace = false;
-  const space = { refusal: null, needsSpace: false, admit: () => hasSpace, release() {} };
+  const space = {
+    refusal: null,
+    needsSpace: false,
+    admit: () => hasSpace,
+    release() {},
+    mayHold: () => true,
+    onHeld() {},
+  };
   const store = await new Store({ space }).fill();
   const known = store.rebuildAll();
   store.index.trees.rebuild(PARTITION);

@@ -341,9 +341,20 @@ Deno.test("reserve: intents leave room for other rewrites, and those for finishe
   for (const last of ["finish", "delete"] as const) {
     const { reserve, room } = await madeReserve(MIB);
     room(0);
-    const admittedKib = (["intent", "rewrite", last] as const).map((effect) =>
+    const admittedKib = (["intent", "rewrite", "tombstone", last] as const).map((effect) =>
       Array.from({ length: 1_024 }).filter(() => reserve.admit(KIB, () => effect)).length
     );
-    assertEquals(admittedKib, [64, 64, 128], last);
+    assertEquals(admittedKib, [32, 96, 32, 96], last);
   }
+});
+
+Deno.test("reserve: an intent is admitted only if the finishes of all intents have room", async () => {
+  const { reserve, room } = await madeReserve(MIB);
+  room(350 * KIB);
+  assert(reserve.mayHold(100 * KIB));
+  reserve.onHeld(200 * KIB);
+  assertEquals(reserve.mayHold(100 * KIB), false);
+  assert(reserve.refusal !== null);
+  reserve.onHeld(-200 * KIB);
+  assert(reserve.mayHold(100 * KIB));
 });

@@ -78,6 +78,8 @@ class PeerEntry {
   stuckSince: number | null = null;
   /** When the node's store last refused a write as unavailable; null if it never has. */
   refusedAt: number | null = null;
+  /** Whether a full disk was the reason for the refusal at `refusedAt`. */
+  wasDiskFull = false;
   /** When the node last refused a hint because its hints were full; null if it never has. */
   hintsFullAt: number | null = null;
 }
@@ -473,8 +475,16 @@ export class PeerTable implements PeerView {
    * Called when a node's store refuses a write, for example because its disk is full. Reads then prefer other nodes:
    * its stale copies cannot be repaired, so a leader that kept asking it would have to rewrite the key on every read.
    */
-  onWriteRefused(node: NodeId): void {
-    this.#entry(node).refusedAt = this.clock.now();
+  onWriteRefused(node: NodeId, isDiskFull = false): void {
+    const entry = this.#entry(node);
+    entry.refusedAt = this.clock.now();
+    entry.wasDiskFull = isDiskFull;
+  }
+
+  /** Whether a node has recently refused a write because its disk was full. */
+  isDiskFull(node: NodeId): boolean {
+    const { wasDiskFull, refusedAt } = this.#find(node);
+    return wasDiskFull && this.#isRecent(refusedAt);
   }
 
   onHintsFull(node: NodeId): void {

@@ -71,6 +71,13 @@ export function readExistsUntilMs(record: EncodedObject): number | null {
   return winner.expiresMs === expiresAt(object) ? winner.expiresMs : null;
 }
 
+/** Whether a transaction holds the key of an encoded object. */
+export function readIsHeld(record: EncodedObject): boolean {
+  const at = onlySiblingAt(record);
+  if (at >= 0) return hasIntentAt(record, at);
+  return usualIntentAt(record) >= 0 || findIntent(tryDecode(record)?.siblings ?? []) !== undefined;
+}
+
 function hasIntentAt(record: EncodedObject, siblingAt: number): boolean {
   return (record[siblingAt + FLAGS_AT]! & TYPED) !== 0 && record[typeAt(record, siblingAt)] === INTENT_MARK;
 }

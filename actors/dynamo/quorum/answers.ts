@@ -103,6 +103,9 @@ export type WriteRefusal = typeof WRITE_REFUSALS[number];
  */
 const hasNoUnseen = option(2);
 
+/** Set in a refusal or a failure whose cause is a full disk. */
+export const isDiskFull = since(3, option(16), undefined);
+
 /**
  * A replica's answer to a write. If `ok` is true, the write is as durable as the setting `storage.sync` demands. If
  * `definite` is true, the write was certainly not stored.
@@ -110,7 +113,7 @@ const hasNoUnseen = option(2);
 export const writeAnswer = variants(
   struct({ ok: constant(true), ...termed, hasNoUnseen }),
   ...WRITE_REFUSALS.map((code) =>
-    struct({ ok: constant(false), code: constant(code), flags: u8, definite: flag(1), epoch })
+    struct({ ok: constant(false), code: constant(code), flags: u8, definite: flag(1), epoch, isDiskFull })
   ),
 );
 
