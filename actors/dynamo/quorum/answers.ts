@@ -10,6 +10,7 @@ import {
   optional,
   recurringHex,
   rest,
+  since,
   struct,
   u32,
   u64,
