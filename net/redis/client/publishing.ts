@@ -3,13 +3,13 @@
 import { mayDo, type Role } from "../../../actors/admin_rules/users.ts";
 import type { Publication } from "../../../actors/messages/redis_port_protocol.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
-import { ReplyError } from "../datatypes/reply.ts";
+import { ReplyError, Unsupported } from "../datatypes/reply.ts";
 import { isSentinelEvent } from "../pubsub/sentinel_events.ts";
 import type { CommandClient } from "./command_client.ts";
 
 export function checkLength(name: Uint8Array): void {
   if (name.length > LIMITS.keyBytes) {
-    throw new ReplyError(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
+    throw new Unsupported(`ERR the name of a channel may have at most ${LIMITS.keyBytes} bytes`);
   }
 }
 
@@ -29,7 +29,7 @@ export function checkMessage(client: CommandClient, { channel, payload }: Public
     throw new ReplyError("NOPERM this channel is reserved for the events of Sentinel, which clients trust");
   }
   if (payload.length > LIMITS.valueBytes) {
-    throw new ReplyError(`ERR a message may have at most ${LIMITS.valueBytes} bytes`);
+    throw new Unsupported(`ERR a message may have at most ${LIMITS.valueBytes} bytes`);
   }
 }
 

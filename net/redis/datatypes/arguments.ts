@@ -3,7 +3,7 @@
 import { decodeLatin1 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { parseInt64 } from "../../../storage/util/decimal.ts";
-import { ReplyError } from "./reply.ts";
+import { ReplyError, Unsupported } from "./reply.ts";
 
 /** The arguments of a command, without its name. */
 export type Arguments = readonly Uint8Array[];
@@ -26,7 +26,7 @@ export function word(argument: Uint8Array | undefined): string {
 /** Returns a glob pattern. Throws if the pattern is too long, because matching could then take minutes. */
 export function parsePattern(argument: Uint8Array): Uint8Array {
   if (argument.length <= LIMITS.keyBytes) return argument;
-  throw new ReplyError(`ERR the pattern has ${argument.length} bytes, the limit is ${LIMITS.keyBytes}`);
+  throw new Unsupported(`ERR the pattern has ${argument.length} bytes, the limit is ${LIMITS.keyBytes}`);
 }
 
 export function int64Argument(argument: Uint8Array | undefined, message: string = NOT_AN_INTEGER): bigint {

@@ -33,6 +33,9 @@ export class ReplyError extends Error {
   override readonly name = "ReplyError";
 }
 
+/** The error of a command that would succeed in Redis. A script does not expect it, and is therefore aborted. */
+export class Unsupported extends ReplyError {}
+
 // The error text matches Redis exactly, because clients compare it.
 export const WRONG_TYPE = "WRONGTYPE Operation against a key holding the wrong kind of value";
 

@@ -6,7 +6,7 @@ import { compareScored, sortingUnits } from "../../../storage/collections/collec
 import { type DataCommands, KEY } from "./command.ts";
 import { VIEW_UNITS } from "../../../storage/collections/entries.ts";
 import type { KeySpace, KeyState } from "./key_space.ts";
-import { type RedisReply, ReplyError } from "./reply.ts";
+import { type RedisReply, ReplyError, Unsupported } from "./reply.ts";
 
 const STAR = 42;
 /** The number of arguments that each option takes. */
@@ -50,7 +50,7 @@ function sort(space: KeySpace, [source, ...words]: Arguments, mayStore: boolean)
     else if (name !== "by" && name !== "get") throw new ReplyError(SYNTAX_ERROR);
     else if (given[0]!.includes(STAR)) {
       const reason = "denamo must know all keys of a command before running it";
-      throw new ReplyError(
+      throw new Unsupported(
         `ERR ${name.toUpperCase()} with a pattern for other keys is not supported: ${reason}`,
       );
     } else if (name === "by") keepsOrder = true;

@@ -15,7 +15,7 @@ import { formatDecimal, isTooLarge, parseUnits } from "../../../storage/util/dec
 import { isTimeOption, parseExpiry, type TimeOption } from "./expiry_commands.ts";
 import { checkStringSize, type KeySpace, type KeyState } from "./key_space.ts";
 import type { Expiry } from "../../../actors/dynamo/object/key_value.ts";
-import { bulk, type RedisReply, ReplyError } from "./reply.ts";
+import { bulk, type RedisReply, ReplyError, Unsupported } from "./reply.ts";
 
 const NO_BYTES = new Uint8Array(0);
 
@@ -32,7 +32,7 @@ interface RedisSetOptions {
 /** Refuses the SET conditions of Redis 8.4 other than IFEQ, which are not supported. */
 function refuseOtherCondition(option: string): void {
   if (!["ifne", "ifdeq", "ifdne"].includes(option)) return;
-  throw new ReplyError(
+  throw new Unsupported(
     `ERR ${option.toUpperCase()} is not supported: use GET, and then IFEQ with that value`,
   );
 }

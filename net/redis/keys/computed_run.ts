@@ -23,7 +23,7 @@ import { replyBytesOf } from "../client/gather.ts";
 import { checkMessage, publishCommitted } from "../client/publishing.ts";
 import { roleOf } from "../datatypes/command.ts";
 import { type KeyState, StepAborted, type StepGuard } from "../datatypes/key_space.ts";
-import type { EncodedReply } from "../datatypes/reply.ts";
+import { type EncodedReply, Unsupported } from "../datatypes/reply.ts";
 import { openSpace, runTimed, withinWork } from "./local_step.ts";
 import type { KeyCommand, NamedKey } from "./plan.ts";
 import { foundIn, RequestFailed, takeMemory, transact } from "./store.ts";
@@ -165,7 +165,10 @@ export class Evaluator {
     const guard: StepGuard = {
       checkKey(name, role) {
         const failure = checkAccess(client.user, role, storedKeyOf(name, 0));
-        if (failure !== null) throw new RequestFailed(failure);
+        if (failure === null) return;
+        throw failure.code === "forbidden"
+          ? new RequestFailed(failure)
+          : new Unsupported(`ERR ${failure.message}`);
       },
       publish(channel, payload, isSharded) {
         const message = { channel, payload, isSharded };

@@ -5,12 +5,13 @@ import { LIMITS } from "../../../storage/util/limits.ts";
 import { type Arguments, word, wrongArity } from "../datatypes/arguments.ts";
 import { fitsArity } from "../datatypes/command.ts";
 import { type KeySpace, needsTransaction, StepAborted } from "../datatypes/key_space.ts";
-import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
+import { bulk, type RedisReply, ReplyError, Unsupported } from "../datatypes/reply.ts";
 import { SCRIPT_COMMANDS } from "../datatypes/script_commands.ts";
 import { findDataCommand, runCommand, type StepWriter } from "../datatypes/step.ts";
 import { pushReply, toArgument } from "./conversions.ts";
 import type { ScriptRandom } from "./numbers.ts";
 import type { HostLibrary, LuaStack } from "./stack.ts";
+import { runsOnlyInRedis } from "./unavailable_commands.ts";
 
 /** The state of the script that is currently running. */
 export interface RunningScript {
@@ -95,14 +96,21 @@ function callCommand(lua: LuaStack, script: RunningScript, raisesErrors: boolean
     return reply;
   });
   if (reply === undefined) {
-    if (!raisesErrors) return pushError(lua, `ERR ${UNKNOWN_COMMAND}`);
-    // Abort and undo the whole script. The command may be valid in Redis, so the script's author would not expect the
-    // script to stop halfway.
-    const reason = `a script can use only commands that name their keys, and not '${word(words[0]!)}'`;
-    throw new StepAborted("bad-request", `${UNKNOWN_COMMAND}: ${reason}; nothing was changed`);
+    const name = word(words[0]!);
+    if (!raisesErrors && !runsOnlyInRedis(name)) return pushError(lua, `ERR ${UNKNOWN_COMMAND}`);
+    abort(`${UNKNOWN_COMMAND}: a script can use only commands that name their keys, and not '${name}'`);
   }
+  if (reply instanceof Unsupported) abort(reply.message.slice("ERR ".length));
   pushReply(lua, writer.result);
   return raisesErrors && reply instanceof ReplyError ? lua.raise() : 1;
+}
+
+/**
+ * Undoes the whole script, because of a command that may succeed in Redis. The script's author would expect neither
+ * that the script stops halfway, nor that it continues without the command's result.
+ */
+function abort(reason: string): never {
+  throw new StepAborted("bad-request", `${reason}; nothing was changed`);
 }
 
 /** Runs a command for a script, and returns its reply; undefined if the command is not available in scripts. */
@@ -121,19 +129,18 @@ function answer({ space, isReadOnly }: RunningScript, words: Arguments): RedisRe
   if (!fitsArity({ summary: "", ...command }, words)) {
     return new ReplyError("ERR Wrong number of args calling Redis command from script");
   }
-  if (keyless !== undefined) return keyless.run(space, words);
   if (Object.hasOwn(SCRIPT_COMMANDS, name)) {
     return new ReplyError("ERR This Redis command is not allowed from script");
   }
-  if (isReadOnly && "isWrite" in command && command.isWrite) {
+  if (isReadOnly && command.isWrite) {
     return new ReplyError("ERR Write commands are not allowed from read-only scripts.");
   }
-  return runCommand(space, words);
+  return keyless === undefined ? runCommand(space, words) : keyless.run(space, words);
 }
 
 /** The keyless commands that are available in scripts. */
 const KEYLESS: Readonly<
-  Record<string, { arity: number; run(space: KeySpace, words: Arguments): RedisReply }>
+  Record<string, { arity: number; isWrite?: true; run(space: KeySpace, words: Arguments): RedisReply }>
 > = {
   time: {
     arity: 1,
@@ -141,8 +148,8 @@ const KEYLESS: Readonly<
   },
   ping: { arity: -1, run: (_, words) => words.length > 2 ? wrongArity("ping") : words[1] ?? "PONG" },
   echo: { arity: 2, run: (_, words) => words[1]! },
-  publish: { arity: 3, run: (space, words) => publish(space, words, false) },
-  spublish: { arity: 3, run: (space, words) => publish(space, words, true) },
+  publish: { arity: 3, isWrite: true, run: (space, words) => publish(space, words, false) },
+  spublish: { arity: 3, isWrite: true, run: (space, words) => publish(space, words, true) },
 };
 
 function publish(space: KeySpace, [_name, channel, payload]: Arguments, isSharded: boolean): RedisReply {
