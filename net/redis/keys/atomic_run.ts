@@ -35,7 +35,7 @@ import {
   countRead,
   decodeReplies,
   encodeStep,
-  isBeyondOneKey,
+  mayNeedTransaction,
   readAs,
   replyToGet,
   RequestFailed,
@@ -73,13 +73,10 @@ export async function runAtomically(
       return await runSteps(client, commands, watched, hold);
     }
   } catch (error) {
-    if (!needsTransaction(error)) throw error;
+    const calls = commands.map(({ words }) => words);
+    if (!(error instanceof RequestFailed && mayNeedTransaction(calls, error.failure))) throw error;
   }
   return await runComputed(client, commands, keys, hold, onMessages);
-}
-
-export function needsTransaction(error: unknown): boolean {
-  return error instanceof RequestFailed && isBeyondOneKey(error.failure);
 }
 
 /** Returns the distinct keys of a unit. @throws {RequestFailed} if they are too many for a transaction */
