@@ -48,6 +48,11 @@ const query = record({
   pattern: nullable(channel),
   /** Restricts the result to names with one of the requesting user's permitted prefixes; empty for no restriction. */
   prefixes: list(text(LIMITS.keyBytes), MAX_PREFIXES),
+  /**
+   * If set, each of `names` is reported with the number of subscriptions that a message to it would reach, including
+   * those to patterns. A node before protocol 9.3 ignores this, and so leaves out the patterns.
+   */
+  countsReceivers: optional(flag),
 });
 /** Asks a node to which channels or patterns its clients have subscribed. */
 export type SubscriptionQuery = Infer<typeof query>;

@@ -83,17 +83,15 @@ testWithSubstitutes("commands on one key stay one call, and commands on several 
   });
 });
 
-Deno.test("a script may use keys that it has not declared, for a limited number of rounds", () =>
+Deno.test("a script may use keys that it has not declared, as many as a transaction may have", () =>
   simulated(4, async (connect, cluster) => {
     const client = await connect(0);
     const follow = "local k = 'n0' while true do local next = redis.call('get', k) " +
       "if not next then return k end redis.call('incr', 'steps') k = next end";
     const link = (count: number) => Array.from({ length: count }, (_, n) => `n${n} n${n + 1}`).join(" ");
-    await client.ask(`MSET ${link(LIMITS.scriptRounds - 1)}`);
-    assertEquals(await run(client, follow), `n${LIMITS.scriptRounds - 1}`);
-    await client.ask(`MSET ${link(LIMITS.scriptRounds)}`);
-    assertMatch(String(await run(client, follow)), /^-ERR .* after 32 rounds; nothing was changed/);
-    assertEquals(await client.ask("GET steps"), String(LIMITS.scriptRounds - 1));
+    await client.ask(`MSET ${link(40)}`);
+    assertEquals(await run(client, follow), "n40");
+    assertEquals(await client.ask("GET steps"), "40");
 
     const fill = (count: number) => `for i = 1, ${count} do redis.call('incr', 'k' .. i) end return 1`;
     assertMatch(String(await run(client, fill(LIMITS.transactionKeys + 1))), /^-ERR .*at most 1000 keys/);
@@ -102,7 +100,7 @@ Deno.test("a script may use keys that it has not declared, for a limited number 
     // The step that finds out that a script needs more keys is no failure.
     assertEquals(await run(client, "return redis.call('incr', 'k1')", "declared"), 2);
     const { coordinator } = await (await cluster.connect()).admin("status", {});
-    assertEquals(coordinator.failures, { "bad-request": 1 });
+    assertEquals(coordinator.failures, {});
   }));
 
 Deno.test("a script may declare the empty key, but not use it", () =>
@@ -132,7 +130,7 @@ Deno.test("a script's messages are sent once, in order, and only after its commi
       [["message", "c", "1"], ["message", "c", "last"]],
     );
     await last(client, "WATCH a|INCR a|MULTI|PUBLISH c never|INCR b|EXEC");
-    assertEquals(await run(client, "return redis.call('publish', 'c', 'end')"), 0);
+    assertEquals(await run(client, "return redis.call('publish', 'c', 'end')"), 1);
     assertEquals(await listener.read(), ["message", "c", "end"]);
   }));
 

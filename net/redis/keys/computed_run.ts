@@ -5,7 +5,8 @@
  * the messages of a script wait for the commit.
  *
  * A script may use keys that it has not declared. Those count as absent for the rest of that run, which so reveals all
- * keys whose names do not depend on their values. Then they are read, and the commands run again.
+ * keys whose names do not depend on their values. Then they are read, and the commands run again (`script_rounds.ts`).
+ * In the same way, PUBLISH first returns 0, and the commands run again once the subscribers have been counted.
  */
 
 import { reportBug } from "../../../actors/calls/bugs.ts";
@@ -14,27 +15,23 @@ import type { Shown } from "../../../actors/dynamo/object/conflicts.ts";
 import { clientKeyOf, readStoredKey, storedKeyOf } from "../../../actors/dynamo/object/stored_key.ts";
 import type { Computation } from "../../../actors/dynamo/transaction/computation.ts";
 import { checkAccess } from "../../../actors/kv/call_checks.ts";
-import { definiteFailure } from "../../../actors/messages/coordinator_protocol.ts";
 import type { Publication } from "../../../actors/messages/redis_port_protocol.ts";
 import type { MemoryReservation } from "../../../actors/runtime/memory_budget.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import { replyBytesOf } from "../client/gather.ts";
 import { checkMessage, publishCommitted } from "../client/publishing.ts";
+import { ReceiverCounts } from "../client/receiver_counts.ts";
 import { roleOf } from "../datatypes/command.ts";
 import { type KeyState, StepAborted, type StepGuard } from "../datatypes/key_space.ts";
 import { type EncodedReply, Unsupported } from "../datatypes/reply.ts";
 import { openSpace, runTimed, withinWork } from "./local_step.ts";
 import type { KeyCommand, NamedKey } from "./plan.ts";
-import { foundIn, RequestFailed, takeMemory, transact } from "./store.ts";
+import { ScriptRounds } from "./script_rounds.ts";
+import { foundIn, RequestFailed, takeMemory, transact, unwrap } from "./store.ts";
 
 /** Takes the messages that the script at this position among the commands has published. */
 export type OnMessages = (position: number, messages: readonly Publication[]) => void;
-
-const TOO_MANY_ROUNDS = definiteFailure(
-  "bad-request",
-  `the script still uses other keys that are not in KEYS after ${LIMITS.scriptRounds} rounds; nothing was changed`,
-);
 
 /** Returns the reply to each command; null if a watched key has changed. @throws {RequestFailed} */
 export async function runComputed(
@@ -47,15 +44,13 @@ export async function runComputed(
   const evaluator = new Evaluator(client, commands, hold);
   let parts = keys.map(({ key, database, watched }) => ({ key: storedKeyOf(key, database), watched }));
   if (parts.length === 0) {
-    const first = await evaluator.run([], []);
+    const first = unwrap(await evaluator.run([], []));
     if ("missingKeys" in first) parts = first.missingKeys.map((key) => ({ key, watched: undefined }));
   }
   if (parts.length > 0) {
-    let rounds = 0;
     const compute = async (stored: readonly Uint8Array[], read: readonly Shown[]): Promise<Computation> => {
-      rounds = stored.length === parts.length ? 1 : rounds + 1;
       try {
-        return rounds > LIMITS.scriptRounds ? TOO_MANY_ROUNDS : await evaluator.run(stored, read);
+        return await evaluator.run(stored, read);
       } catch (error) {
         const { log, options } = client.server;
         return error instanceof RequestFailed ? error.failure : reportBug(error, log, options.metrics);
@@ -96,6 +91,8 @@ interface Evaluation {
 export class Evaluator {
   /** The same in every run, so that a script that chooses a key at random finds it in the next run. */
   readonly #seed: number;
+  readonly #rounds: ScriptRounds;
+  #receivers: ReceiverCounts | undefined;
   #result: Omit<Evaluation, "changes"> | RequestFailed | undefined;
   #paidBytes = 0;
   #hasEnded = false;
@@ -106,15 +103,17 @@ export class Evaluator {
     readonly hold: MemoryReservation,
   ) {
     this.#seed = client.server.environment.random.integer(2 ** 32);
+    this.#rounds = new ScriptRounds(client.server);
   }
 
   /** @throws {RequestFailed} if the commands cannot run now */
-  async run(stored: readonly Uint8Array[], read: readonly Shown[]): Promise<Computation & { ok: true }> {
+  async run(stored: readonly Uint8Array[], read: readonly Shown[]): Promise<Computation> {
+    const isNewAttempt = this.#rounds.begin(stored, read);
+    if (isNewAttempt) this.#receivers = undefined;
     try {
-      for (let lackingBytes; (lackingBytes = await this.#try(stored, read)) !== undefined;) {
-        if (typeof lackingBytes !== "number") return lackingBytes;
-        await takeMemory(this.hold, lackingBytes);
-        this.#paidBytes += lackingBytes;
+      while (!this.#hasEnded) {
+        const computed = await this.#try(stored, read);
+        if (computed !== null) return computed;
       }
     } catch (error) {
       // An abort depends on the values, so it counts only if the transaction finds that they belong to one instant.
@@ -135,26 +134,39 @@ export class Evaluator {
     return this.#result!;
   }
 
-  /** Runs the commands once. If their results need more memory than is free, returns how much is lacking. */
-  async #try(
-    stored: readonly Uint8Array[],
-    read: readonly Shown[],
-  ): Promise<Computation & { ok: true } | number | undefined> {
+  /** Runs the commands once. If the run lacks counts of subscribers, or memory, gets them and returns null. */
+  async #try(stored: readonly Uint8Array[], read: readonly Shown[]): Promise<Computation | null> {
     const result = await withinWork(
       this.client,
       (maxWork) => this.#hasEnded ? undefined : this.#evaluate(stored, read, maxWork),
     );
-    if (result === undefined || this.#hasEnded) return undefined;
-    if ("missingKeys" in result) return { ok: true, missingKeys: result.missingKeys };
+    if (result === undefined || this.#hasEnded) return null;
+    if ("missingKeys" in result) {
+      const failure = this.#rounds.countIncomplete();
+      if (failure !== null) return failure;
+      if (!this.#receivers?.hasGuessed) {
+        return { ok: true, missingKeys: this.#rounds.chooseKeys(result.missingKeys) };
+      }
+      // The counts come first, because they may decide which keys the script uses.
+      await this.#receivers.count();
+      return null;
+    }
     const { replies, messages, changes } = result;
     const lackingBytes = sizeOf(result) - this.#paidBytes;
-    if (!this.hold.tryTake(lackingBytes)) return lackingBytes;
+    if (!this.hold.tryTake(lackingBytes)) return this.#awaitMemory(lackingBytes);
     this.#paidBytes += lackingBytes;
     this.#result = { replies, messages };
     return { ok: true, changes };
   }
 
-  /** @throws {StepAborted} */
+  /** Waits in a function of its own, so that the results for which there is no memory are not kept meanwhile. */
+  async #awaitMemory(sizeBytes: number): Promise<null> {
+    await takeMemory(this.hold, sizeBytes);
+    this.#paidBytes += sizeBytes;
+    return null;
+  }
+
+  /** Returns only `missingKeys` if the run has lacked keys or counts of subscribers. @throws {StepAborted} */
   #evaluate(
     stored: readonly Uint8Array[],
     read: readonly Shown[],
@@ -170,29 +182,42 @@ export class Evaluator {
           ? new RequestFailed(failure)
           : new Unsupported(`ERR ${failure.message}`);
       },
-      publish(channel, payload, isSharded) {
+      publish: (channel, payload, isSharded) => {
         const message = { channel, payload, isSharded };
         checkMessage(client, message);
         messages.getOrInsert(space.position, []).push(message);
-        return client.server.subscriptions.countSubscribers(message);
+        this.#receivers ??= new ReceiverCounts(client.server);
+        return this.#receivers.guess(message);
       },
     };
     const keys = stored.map((key, at) =>
       [clientKeyOf(key), foundIn(read[at]!), readStoredKey(key)?.database ?? 0] as const
     );
     const databases = commands.map(({ database }) => database);
-    const space = openSpace(client, { keys, databases, guard, maxWork, seed: this.#seed, mayWrite: true });
+    const { nowMs } = this.#rounds;
+    const space = openSpace(client, {
+      keys,
+      databases,
+      guard,
+      maxWork,
+      nowMs,
+      seed: this.#seed,
+      mayWrite: true,
+    });
     let replies: EncodedReply[] = [];
     try {
       replies = runTimed(client, space, commands.map(({ words }) => words));
     } catch (error) {
-      const mayBeMisled = space.keys.length > keys.length && space.keys.length <= LIMITS.transactionKeys;
+      const lacksKeys = space.keys.length > keys.length && space.keys.length <= LIMITS.transactionKeys;
+      const mayBeMisled = lacksKeys || this.#receivers?.hasGuessed;
       if (!(error instanceof StepAborted && mayBeMisled)) throw error;
+    } finally {
+      this.#rounds.spend(maxWork - space.workLeft);
     }
     const missingKeys = space.keys.slice(keys.length).map(({ name, database }) =>
       storedKeyOf(name, database)
     );
-    if (missingKeys.length > 0) return { missingKeys };
+    if (missingKeys.length > 0 || this.#receivers?.hasGuessed) return { missingKeys };
     return { replies, messages, changes: space.keys.map((key, at) => changesOf(key, read[at]!)) };
   }
 }

@@ -77,7 +77,7 @@ function asFailure(error: unknown): unknown {
 
 export function openSpace(
   { server: { options, environment } }: CommandClient,
-  setting: Omit<StepSetting, "nowMs" | "seed"> & { readonly seed?: number },
+  setting: Omit<StepSetting, "nowMs" | "seed"> & Partial<StepSetting>,
 ): KeySpace {
   return new KeySpace({
     nowMs: options.wallMs(),

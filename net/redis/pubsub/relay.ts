@@ -298,6 +298,8 @@ class Link {
 
   async scanTopics(query: SubscriptionQuery): Promise<SubscriptionReport | null> {
     if (!this.#isAwaited) return null;
+    // Like a publisher, a script does not wait for a member that has reported no subscribers.
+    if (query.countsReceivers && this.#skipUntil !== null) return null;
     return await this.#answerOf(this.#port.ask("subscriptions", query, { timeoutMs: LIMITS.peerSilentMs }));
   }
 

@@ -63,6 +63,12 @@ interface Subscriber extends Record<SubscriptionKind, Set<Topic>> {
   usage: Usage | null;
 }
 
+/** A channel or a pattern in a report. */
+interface Counted {
+  readonly name: Uint8Array;
+  readonly count: number;
+}
+
 /** Work that can be spread over time slices: a generator that yields the cost of each action before performing it. */
 type Job = Generator<number, void>;
 
@@ -128,11 +134,6 @@ export class Subscriptions {
     const own = this.#receivers.get(client);
     if (own === undefined) return 0;
     return kind === undefined ? own.channel.size + own.pattern.size + own.shard.size : own[kind].size;
-  }
-
-  /** The number of this node's clients that have subscribed to a channel by its name. */
-  countSubscribers({ channel, isSharded }: Publication): number {
-    return this.#topics[isSharded ? "shard" : "channel"].get(decodeLatin1(channel))?.subscribers.size ?? 0;
   }
 
   has(client: Receiver, kind: SubscriptionKind, name: Uint8Array): boolean {
@@ -319,8 +320,8 @@ export class Subscriptions {
         yield pushWork;
         const { client } = subscriber;
         if (client === null || !topic.subscribers.has(subscriber)) continue;
-        const { user, protocol, unreadBytes } = client;
-        if (user !== null && !(this.isCurrent(user) && mayDo(user, "read", channel))) continue;
+        if (!this.#mayRead(client, channel)) continue;
+        const { protocol, unreadBytes } = client;
         body ??= new SharedBytes(this.pool, concatBytes(lengthLine(payload), payload, LINE_END));
         const parts = encoded[protocol] ??= [new SharedBytes(this.pool, encodeHead(names, protocol)), body];
         if (unreadBytes + parts[0].bytes.length + body.bytes.length > LIMITS.subscriberOutputBytes) {
@@ -331,6 +332,30 @@ export class Subscriptions {
           onPushed();
         }
       }
+    }
+  }
+
+  #mayRead({ user }: Receiver, channel: Uint8Array): boolean {
+    return user === null || (this.isCurrent(user) && mayDo(user, "read", channel));
+  }
+
+  /** Adds to `found` each of the channels on which a message would be delivered, with the number of its receivers. */
+  *#countReceivers(channels: readonly Uint8Array[], isSharded: boolean, found: Counted[]): Job {
+    const lastSerial = this.#serial;
+    for (const name of channels) {
+      let count = 0;
+      yield topicWorkOf(name);
+      for (const [topic, isPattern] of this.#candidates(name, isSharded)) {
+        if (isPattern && topic.serial > lastSerial) break;
+        yield TOPIC_WORK + (isPattern ? maxWorkOf(topic.name, name) : 0);
+        if (isPattern && !this.covers(topic.name, name)) continue;
+        for (const [{ client }, serial] of topic.subscribers) {
+          if (serial > lastSerial) break;
+          yield PUSH_WORK;
+          if (client !== null && this.#mayRead(client, name)) count++;
+        }
+      }
+      if (count > 0) found.push({ name, count });
     }
   }
 
@@ -355,10 +380,16 @@ export class Subscriptions {
   }
 
   /** Returns the topics that a query asks for, each with the number of its subscribers. */
-  async report({ kind, names, pattern, prefixes }: SubscriptionQuery): Promise<SubscriptionReport> {
+  async report(
+    { kind, names, pattern, prefixes, countsReceivers }: SubscriptionQuery,
+  ): Promise<SubscriptionReport> {
+    const found: Counted[] = [];
+    if (countsReceivers) {
+      await this.slices.each(this.#countReceivers(names ?? [], kind === "shard", found), (work) => work);
+      return { found };
+    }
     const topics = this.#topics[kind];
     const named = names && new Set(names.flatMap((name) => topics.get(decodeLatin1(name)) ?? []));
-    const found: { name: Uint8Array; count: number }[] = [];
     let allWork = 0, sizeBytes = 0;
     const isTooMuch = () =>
       allWork > MAX_QUERY_WORK || sizeBytes > LIMITS.valueBytes || found.length > LIMITS.reportedChannels;
