@@ -29,7 +29,7 @@ import { countCopies, type MachineMap, SEPARATE_MACHINES } from "../ring/machine
 import type { Failure, FailureCode } from "./failure.ts";
 import type { QuorumOptions } from "./read_quorum.ts";
 
-export type WriteFailure = Required<Omit<Failure, "ok" | "isLate" | "neededBytes">>;
+export type WriteFailure = Required<Omit<Failure, "ok" | "isLate" | "neededBytes" | "isDiskFull">>;
 
 /** The failure that is reported for a write whose deadline has passed. The write may have happened all the same. */
 export function expiry(answered: number, needed: number): WriteFailure {
