@@ -40,7 +40,14 @@ Deno.test("pcall aborts a script if its command would succeed in Redis", () => {
 });
 
 Deno.test("pcall returns the errors that Redis returns too", () => {
-  for (const call of ["'nothing'", "'multi'", "'client', 'id'", "'get'", "'incrby', 'k', 'x'"]) {
+  for (const call of [
+    "'nothing'",
+    "'multi'",
+    "'client', 'id'",
+    "'get'",
+    "'incrby', 'k', 'x'",
+    "'setrange', 'k', 1e9, 'x'",
+  ]) {
     assertEquals(evaluate(`return type(redis.pcall(${call}).err)`), "$6\r\nstring\r\n", call);
   }
 });
