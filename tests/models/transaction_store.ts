@@ -202,6 +202,7 @@ export class ModelCoordinator {
       mayHold: () => true,
       now: () => world.now,
       wallMs: () => world.msOf(world.now),
+      clusterMs: () => Math.trunc(world.msOf(world.now)),
       chooseLedger: () => 0,
       reachesMajority: () => true,
       logMark: () => 0,

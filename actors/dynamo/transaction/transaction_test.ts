@@ -43,7 +43,13 @@ function play(
   }
   const host: TransactionHost = {
     ...{ run: new CoordinatorRun("node", "run"), createBy: 1_000, deadline: 1_000, mayHold: () => true },
-    ...{ now: () => steps.length, wallMs: () => 0, chooseLedger: () => 0, reachesMajority: () => true },
+    ...{
+      now: () => steps.length,
+      wallMs: () => 0,
+      clusterMs: () => 0,
+      chooseLedger: () => 0,
+      reachesMajority: () => true,
+    },
     ...{ logMark: () => 0, read: answer, send: answer, spawn: exhaust, *pause() {} },
     // deno-lint-ignore require-yield
     *confirm() {
@@ -60,6 +66,7 @@ function play(
     ...more,
   };
   const outcome = exhaust(runTransaction(host, PARTS));
+  if (!outcome.ok && outcome.message.includes("its ledger")) steps.push("blames the ledger");
   return [...steps, outcome.ok ? "committed" : `${outcome.code}, definite: ${outcome.definite}`];
 }
 
@@ -84,6 +91,18 @@ Deno.test("an attempt that lacks a majority for one key frees the others, and fa
     "drop 1 of 1",
     "quorum-unmet, definite: true",
   ]);
+});
+
+Deno.test("if a commit lacks a majority, the next attempt uses another ledger, or the error names the ledger", () => {
+  const script = { "commit of 1": NO_MAJORITY };
+  const refused = [...prepares(1), "commit of 1", ...drops(1)];
+  const ledgers = [0, 1, 1];
+  assertEquals(play(script, { chooseLedger: () => ledgers.shift()! }), [
+    ...refused,
+    ...prepares(2),
+    ...ending(2),
+  ]);
+  assertEquals(play(script), [...refused, "blames the ledger", "quorum-unmet, definite: true"]);
 });
 
 Deno.test("an attempt is repeated if a value that it has used expires before its last prepare", () => {

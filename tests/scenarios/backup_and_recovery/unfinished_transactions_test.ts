@@ -104,18 +104,18 @@ Deno.test("status and the metrics count transactions, and report a key that stay
     assertEquals(metrics.denamo_transactions_aborted_total![2], 1);
 
     await prepareOnly(held);
+    await using other = await cluster.connect({ to: [OWNER] });
+    const waiting = failureOf(other.increment(keys[0]));
+    await until(async () =>
+      nodeMetrics(await statusOf(held, OWNER)).denamo_transactions_waiting![2] as number > 0
+    );
     await cluster.kill(COORDINATOR);
     held.delay(null);
     const findProblem = async () =>
       (await statusOf(held, OWNER)).health.problems.find(({ code }) => code === "keys-held");
     assertEquals(await findProblem(), undefined);
     await until(async () => /holding 2 keys for over 10 s/.test((await findProblem())?.message ?? ""));
-    await using other = await cluster.connect({ to: [OWNER] });
-    const waiting = failureOf(other.increment(keys[0]));
-    await until(async () =>
-      nodeMetrics(await statusOf(held, OWNER)).denamo_transactions_waiting![2] as number > 0
-    );
-    await waiting;
+    assertEquals((await waiting).code, "quorum-unmet");
     const read = await other.get(keys[0]);
     assertEquals([read.texts(), read.sloppy], [["old"], true]);
 
