@@ -56,8 +56,6 @@ export interface NodeUsage {
   readonly cpuMs: number;
   /** Bytes that the process has written to files. NaN except on Linux. */
   readonly writtenBytes: number;
-  /** Bytes that compaction still has to rewrite. */
-  readonly debtBytes: number;
 }
 
 export function sum(nodes: readonly NodeUsage[], of: keyof NodeUsage): number {
@@ -128,14 +126,13 @@ export class BenchCluster implements AsyncDisposable {
   /** The resources that each node uses now. */
   usage(): Promise<NodeUsage[]> {
     return Promise.all(this.fleet.servers.map(async ({ pid }, number) => {
-      const [{ process, store }, writtenBytes] = await Promise.all([
+      const [{ process }, writtenBytes] = await Promise.all([
         this.#status(number),
         bytesWrittenBy(pid),
       ]);
       return {
         writtenBytes,
         cpuMs: process!.cpuMs,
-        debtBytes: store.engine.compactionDebtBytes,
       };
     }));
   }
