@@ -75,6 +75,12 @@ export function listRanges(
   return reverse ? ranges.map(reversed).reverse() : ranges;
 }
 
+export function isInRange(key: Uint8Array, { after, upTo, reverse }: KeyRange): boolean {
+  const direction = reverse ? -1 : 1;
+  if (after !== null && direction * compareBytes(key, after) <= 0) return false;
+  return upTo === null || direction * compareBytes(key, upTo) <= 0;
+}
+
 /** Returns the range that contains only `key`. */
 export function rangeAt(key: Uint8Array): KeyRange {
   return { after: keyBefore(key), upTo: key };

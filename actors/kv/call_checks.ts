@@ -59,10 +59,11 @@ export function checkCall(user: User | null, call: PendingCall, seal: ContextSea
       return validateList(request) ?? checkPrefix(user, request.prefix);
     case "count":
       return checkPrefix(user, new Uint8Array(0));
-    case "keys": {
+    case "keys":
+    case "notes": {
       const own = narrowed(user, request);
       if ("ok" in own) return own;
-      call.request = { ...own, kind: "keys" };
+      call.request = own;
       return null;
     }
   }
@@ -105,7 +106,7 @@ function openTransaction(
 ): Failure | null {
   const { parts } = request;
   if (parts.length === 0) return definiteFailure("bad-request", "a transaction needs at least one key");
-  const failure = checkParts(user, parts);
+  const failure = checkParts(user, parts, mayWrite(request));
   if (failure !== null) return failure;
   const opened: TransactionPart[] = [];
   for (const part of parts) {
@@ -126,12 +127,13 @@ function checking(user: User | null, compute: NonNullable<KvTransaction["compute
     const parts = "missingKeys" in computed
       ? [...keys, ...computed.missingKeys].map((key) => ({ key, checks: [], changes: [] }))
       : keys.map((key, at) => ({ key, checks: [], changes: computed.changes[at]! }));
-    return checkParts(user, parts) ?? computed;
+    return checkParts(user, parts, true) ?? computed;
   };
 }
 
-function checkParts(user: User | null, parts: readonly TransactionPart[]): Failure | null {
-  const tooLarge = checkTransactionSize(parts.length, parts.reduce((sum, part) => sum + sizeOfPart(part), 0));
+function checkParts(user: User | null, parts: readonly TransactionPart[], isWrite: boolean): Failure | null {
+  const sizeBytes = parts.reduce((sum, part) => sum + sizeOfPart(part), 0);
+  const tooLarge = checkTransactionSize(parts.length, sizeBytes, isWrite);
   if (tooLarge !== null) return tooLarge;
   if (new Set(parts.map(({ key }) => decodeLatin1(key))).size < parts.length) {
     return definiteFailure("bad-request", "a transaction has two parts for the same key");

@@ -12,7 +12,10 @@ import { beginsWith, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { NarrowedRequest } from "../messages/listing_protocol.ts";
 
 /** Narrows a listing request to the keys that `user` may read. A null user may read all keys. */
-export function narrowed(user: User | null, request: NarrowedRequest): NarrowedRequest | Failure {
+export function narrowed<R extends Pick<NarrowedRequest, "prefix" | "within">>(
+  user: User | null,
+  request: R,
+): R | Failure {
   if (user === null || user.prefixes.length === 0) return request;
   const { prefix } = request;
   const own = user.prefixes.map(encodeUtf8);

@@ -1,3 +1,13 @@
+/** Runs the requests of an export or an import concurrently, and keeps their order. */
+
+/** How many requests run at once. */
+export const MAX_AT_ONCE = 32;
+/**
+ * For the `MAX_AT_ONCE` limit, a line counts as one extra request per this many characters, so that few large requests
+ * run at once.
+ */
+const CHARACTERS_PER_REQUEST = 256 * 1024;
+
 /**
  * Run `task` for every item, at most `limit` at a time. The results come in the order of the items. If a task fails,
  * its error is thrown in place of its result, after all running tasks have ended.
@@ -25,4 +35,9 @@ export async function* inOrder<T, R>(
   } finally {
     await Promise.allSettled(running.map(({ result }) => result));
   }
+}
+
+/** Returns how many of the `MAX_AT_ONCE` concurrent request slots a key takes up, based on its size. */
+export function requestsFor({ length }: { readonly length: number }): number {
+  return Math.min(MAX_AT_ONCE, 1 + Math.floor(length / CHARACTERS_PER_REQUEST));
 }

@@ -19,9 +19,17 @@ import { fieldAt, SCORE_BYTES, scoreIn, valueAt } from "../../storage/collection
 import { Entries } from "../../storage/collections/entries.ts";
 import { type CollectionType, redisTypeOf } from "../../storage/collections/key_value.ts";
 import { findFormatError } from "../../storage/collections/readable.ts";
+import { decodeLatin1 } from "../../storage/util/bytes.ts";
 import { shownBytes } from "../../storage/util/shown_bytes.ts";
 import { CommandError } from "./command.ts";
-import type { ExportedName, ExportFormat, FormattedKey } from "./exported.ts";
+import type {
+  ExportedName,
+  ExportFormat,
+  ExportOutput,
+  ExportRevision,
+  ExportTotals,
+  FormattedKey,
+} from "./exported.ts";
 
 /** The most members that one command adds. Redis 6.2 rejects a command with over a million arguments. */
 export const PIECE_MEMBERS = 1_000;
@@ -56,9 +64,7 @@ export class RedisExport implements ExportFormat {
     const value = found.values[winner]!;
     const type = redisTypeOf({ contentType: found.contentTypes[winner] ?? "" });
     const expiresMs = found.expiresMs[winner];
-    const writer = new ReplyWriter(); // a command has the same encoding as an array in a reply
-    if (database !== this.#selected) writer.write([bulk("SELECT"), bulk(`${database}`)]);
-    this.#selected = database;
+    const writer = this.#beginIn(database);
     if (type === "string") writer.write([bulk("SET"), key, value]);
     else {
       checkCollection({ key, database }, type, value);
@@ -66,6 +72,36 @@ export class RedisExport implements ExportFormat {
     }
     if (expiresMs !== null) writer.write([bulk("PEXPIREAT"), key, bulk(`${expiresMs}`)]);
     return { content: writer.result, values: 1 };
+  }
+
+  /** The commands of a changed key are appended, because they replace or delete what its earlier ones have written. */
+  revise(output: ExportOutput, totals: ExportTotals): ExportRevision {
+    const updated = new Set<string>();
+    return {
+      replace: (name, found) => {
+        const { key, database = 0 } = name;
+        if (database === LOCKS_DATABASE) return;
+        const content = (found.exists ? this.format(name, found)?.content : undefined) ??
+          this.#delete(key, database);
+        output.write(content);
+        totals.sizeBytes += content.length;
+        totals.updatedKeys = updated.add(`${database} ${decodeLatin1(key)}`).size;
+      },
+      finish: () => Promise.resolve(),
+    };
+  }
+
+  #delete(key: Uint8Array, database: number): Uint8Array {
+    const writer = this.#beginIn(database);
+    writer.write([bulk("DEL"), key]);
+    return writer.result;
+  }
+
+  #beginIn(database: number): ReplyWriter {
+    const writer = new ReplyWriter(); // a command has the same encoding as an array in a reply
+    if (database !== this.#selected) writer.write([bulk("SELECT"), bulk(`${database}`)]);
+    this.#selected = database;
+    return writer;
   }
 }
 

@@ -12,6 +12,9 @@ import { describeFormat } from "./import_formats.ts";
 const UTF_16 = 'the text is UTF-16, not UTF-8; in PowerShell, write "denamo export FILE" without ">", ' +
   "which garbles non-ASCII characters; save any other file as UTF-8";
 
+/** A rewrite collects this much text for each write. */
+const REWRITE_CHARACTERS = 64 * 1024;
+
 /** The input of `denamo import`. */
 export class Lines implements AsyncIterable<string> {
   readBytes = 0;
@@ -65,6 +68,21 @@ export class AtomicFileWriter {
     this.#wrapErrors(() => {
       for (let written = 0; written < bytes.length;) written += this.#file.writeSync(bytes.subarray(written));
     });
+  }
+
+  /** Removes lines from what has been written. It works in place, so it needs no further space on the disk. */
+  async keepLines(isKept: (line: string) => boolean): Promise<void> {
+    const { readable } = await Deno.open(`${this.path}.part`);
+    this.#file.seekSync(0, Deno.SeekMode.Start);
+    let kept = "";
+    for await (const line of new Lines(readable, null)) {
+      if (isKept(line)) kept += `${line}\n`;
+      if (kept.length < REWRITE_CHARACTERS) continue;
+      this.write(kept);
+      kept = "";
+    }
+    this.write(kept);
+    this.#wrapErrors(() => this.#file.truncateSync(this.#file.seekSync(0, Deno.SeekMode.Current)));
   }
 
   /** Sync and close the complete file, and remove `.part` from its name. */

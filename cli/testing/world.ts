@@ -31,6 +31,7 @@ export interface WorldOptions {
 }
 
 /** The answer to every write. */
+const NO_NOTES = { ok: true, keys: [], covers: "all", position: { epoch: 1, marks: [] }, olderMembers: [] };
 const WRITTEN = { context: Uint8Array.of(8), sloppy: false };
 
 /** Thrown by `exit`, since a test cannot end the process. */
@@ -241,7 +242,9 @@ export class CliWorld implements Context, Terminal {
       ping: () => Promise.resolve(),
       admin: (kind, body) => {
         this.asked.push([kind, body]);
-        return Promise.resolve(this.#options.admin?.[kind] as never);
+        return Promise.resolve(
+          (this.#options.admin?.[kind] ?? (kind === "notes" ? NO_NOTES : undefined)) as never,
+        );
       },
       [Symbol.asyncDispose]: () => Promise.resolve(void this.open--),
     };

@@ -36,6 +36,9 @@ export interface BatchCall {
   readonly value?: Uint8Array | null;
 }
 
+/** May replace the outcomes of a batch. Until it has, later calls wait for the keys whose answers had a ballot. */
+export type Revision<T extends { readonly ok: true }> = (outcomes: Outcome<T>[]) => Promise<Outcome<T>[]>;
+
 /**
  * Runs all calls, and returns their outcomes in order. If no call has succeeded for twice the timeout, the calls that
  * have not begun fail at once. Otherwise 100,000 calls would take an hour to find out that the cluster is down.
@@ -47,6 +50,7 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
   calls: readonly C[],
   options: CallOptions,
   run: (call: C, deadline: number) => Promise<Outcome<T>>,
+  revise?: Revision<T>,
 ): Promise<Outcome<T>[]> {
   const { signal } = options;
   const refusal = validateTimeout(options.timeoutMs) ?? (signal?.aborted ? abortedBy(signal) : null);
@@ -60,6 +64,8 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
     let [running, runningBytes] = [0, 0];
     let readBytes = kind === "read" ? FIRST_READ_BYTES : 0;
     let servedAt: number | null = null;
+    let isEnded = false;
+    const kept: number[] = [];
 
     const waves = new Waves();
     const hasRoom = () => runningBytes + running * readBytes < MAX_BYTES;
@@ -71,7 +77,9 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
       }
       if (running > 0 || unsent.size > 0) return;
       stopListening();
-      resolve(outcomes);
+      const leaveKept = () => kept.forEach((at) => keyQueue.leave(joined[at]!));
+      if (!isEnded) resolve(revise ? revise(outcomes).finally(leaveKept) : outcomes);
+      isEnded = true;
     };
     const send = async (at: number) => {
       const sizeBytes = calls[at]!.value?.length ?? 0;
@@ -91,7 +99,8 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
           definiteFailure(outcome.code, `not sent, because the keys before it failed: ${outcome.message}`),
         );
       }
-      keyQueue.leave(joined[at]!);
+      if (revise && "hasBallot" in outcome) kept.push(at);
+      else keyQueue.leave(joined[at]!);
       advance();
     };
     const giveUp = (failure: ClientFailure) => {

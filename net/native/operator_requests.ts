@@ -1,7 +1,6 @@
 /** Checks administrative requests from all ports, and sends those that are allowed to the actor `operator`. */
 
 import { mayDo, type User } from "../../actors/admin_rules/users.ts";
-import type { KeysRequest, ListRequest } from "../../actors/messages/listing_protocol.ts";
 import type { ListingKind, OperatorProtocol } from "../../actors/messages/operator_protocol.ts";
 import type { Environment } from "../../storage/env/environment.ts";
 import { AskError, type AskKind, type Body, type Reply } from "../../actors/runtime/messages.ts";
@@ -13,7 +12,7 @@ import { ADMIN_REQUESTS, isAdminKind } from "../wire/messages/admin.ts";
 import type { Kv } from "../../actors/kv/kv.ts";
 import type { AdminReply } from "../wire/messages/control.ts";
 import type { NodeContext } from "../../actors/messages/directory.ts";
-import type { Requester } from "../../actors/kv/kv_request.ts";
+import type { KvKeys, KvList, KvNotes, Requester } from "../../actors/kv/kv_request.ts";
 
 export interface OperatorRequest {
   /** The host that has sent the request, and the user who has logged in. `user` is null if nobody has to log in. */
@@ -58,6 +57,10 @@ export async function askOperator(
   }
 }
 
+export function isListingKind(kind: string): kind is ListingKind {
+  return kind === "keys" || kind === "list" || kind === "notes";
+}
+
 /** Like {@link askOperator}, for a native client. Key listings are routed to `kv`, as the client's reads are. */
 export function askForClient(
   context: Pick<NodeContext, "log" | "ref">,
@@ -67,8 +70,8 @@ export function askForClient(
 ): Promise<AdminReply> {
   const { sender: { user }, timeoutMs } = request;
   return askOperator(context, request, async (kind, body) => {
-    if (kind !== "keys" && kind !== "list") return await operate(context.ref, kind, body, timeoutMs);
-    const listing = kind === "keys" ? { ...body as KeysRequest, kind } : { ...body as ListRequest, kind };
+    if (!isListingKind(kind)) return await operate(context.ref, kind, body, timeoutMs);
+    const listing = { ...body, kind } as KvKeys | KvList | KvNotes;
     return {
       ok: true,
       reply: await new Promise((answer) => kv.submit(user, listing, { ...caller, answer })),

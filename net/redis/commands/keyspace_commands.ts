@@ -10,7 +10,6 @@ import {
   SLICE_KEYS,
 } from "../../../actors/messages/listing_protocol.ts";
 import { readStoredKey } from "../../../actors/dynamo/object/stored_key.ts";
-import { concatBytes } from "../../../storage/util/bytes.ts";
 import {
   type Arguments,
   parseCursor,
@@ -22,20 +21,19 @@ import {
 import type { Commands, RedisCommand } from "../client/resp_command.ts";
 import { gather } from "../client/gather.ts";
 import { countKeys } from "./key_counts.ts";
+import { listAllKeys } from "./keys_command.ts";
 import { listPage, listPages } from "./listing.ts";
-import { bulk, EncodedReply, type RedisReply, ReplyError, ReplyWriter } from "../datatypes/reply.ts";
+import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import type { CommandClient } from "../client/command_client.ts";
 import { requireAdmin, runAudited } from "./audit.ts";
 import { COLLECTION_CONTENT_TYPES, redisTypeOf } from "../../../storage/collections/key_value.ts";
 import type { Share } from "../discovery/slot_map.ts";
-import { inSteps, remove, takeMemory } from "../keys/store.ts";
+import { inSteps, remove } from "../keys/store.ts";
 
 /** The types that SCAN's TYPE option accepts. Streams are not supported, but `stream` is a valid type in Redis. */
 const TYPES = ["string", ...Object.keys(COLLECTION_CONTENT_TYPES), "stream"];
 /** How many keys RANDOMKEY and the first page of SCAN look at. It is the default COUNT of Redis. */
 const FEW_KEYS = 10;
-/** KEYS is refused as soon as its reply exceeds this size. */
-const MAX_REPLY_BYTES = 32 * 1024 * 1024;
 const ABANDONED =
   "ERR the flush stopped before deleting all keys; keep the connection open until the reply arrives";
 const STALE_CURSOR =
@@ -50,26 +48,9 @@ async function beginListing(client: CommandClient): Promise<Share | undefined> {
   return share;
 }
 
-/**
- * Implements KEYS. Each page is encoded as it arrives: encoding a million keys at the end would block for a long time,
- * and holding them until then would take far more memory.
- */
 async function keys(client: CommandClient, [pattern]: Arguments): Promise<RedisReply> {
   const share = await beginListing(client);
-  const pages = listPages(client, { pattern: parsePattern(pattern!), share });
-  const parts: Uint8Array[] = [];
-  let [count, sizeBytes] = [0, 0];
-  for await (const page of pages) {
-    if (page.length === 0) continue;
-    const writer = new ReplyWriter();
-    for (const { key } of page) writer.write(key);
-    count += page.length;
-    sizeBytes += writer.length;
-    if (sizeBytes > MAX_REPLY_BYTES) throw new ReplyError("ERR too many keys match; use SCAN");
-    await takeMemory(client.reservationOf(), writer.length);
-    parts.push(writer.result.slice());
-  }
-  return new EncodedReply(concatBytes(bulk(`*${count}\r\n`), ...parts));
+  return await listAllKeys(client, parsePattern(pattern!), share);
 }
 
 async function size(client: CommandClient): Promise<RedisReply> {
@@ -127,7 +108,7 @@ async function scan(client: CommandClient, parameters: Arguments): Promise<Redis
   const place = inDatabase(await cursors.placeOf(cursor, user), client.database);
   // Without COUNT, the page size doubles with each call, so a quick look is cheap and a full scan needs few calls.
   const limit = count || (place === null ? FEW_KEYS : cursors.countOf(cursor) ?? SLICE_KEYS);
-  const { keys, next } = await listPage(client, { pattern, place, limit, share });
+  const { keys, next } = await listPage(client, { pattern, place, limit, share, isProved: true });
   const following = next === null ? 0 : cursors.cursorOf(next, user, Math.min(2 * limit, MAX_LISTED), share);
   const wanted = keys.filter((found) => type === undefined || redisTypeOf(found) === type);
   return [bulk(String(following)), wanted.map(({ key }) => key)];

@@ -35,6 +35,8 @@ export interface PageOptions {
   readonly share?: Share | undefined;
   /** Lists only these partitions, like `share`, but does not fail if the slot map changes. */
   readonly partitions?: ReadonlySet<number> | undefined;
+  /** Whether the page must show each transaction wholly or not at all. */
+  readonly isProved?: boolean;
 }
 
 const NO_PREFIX = new Uint8Array(0);
@@ -42,8 +44,15 @@ const NO_PREFIX = new Uint8Array(0);
 /** Returns one page of keys, and the position at which the next page begins. @throws {RequestFailed} */
 export async function listPage(
   client: CommandClient,
-  { pattern, place = null, limit = MAX_LISTED, share, partitions = share, database = client.database }:
-    PageOptions,
+  {
+    pattern,
+    place = null,
+    limit = MAX_LISTED,
+    share,
+    partitions = share,
+    database = client.database,
+    isProved,
+  }: PageOptions,
 ): Promise<{ readonly keys: readonly ExistingKey[]; readonly next: KeysPosition | null }> {
   client.watchForHangUp(); // otherwise a hang-up goes unnoticed while another command is queued
   client.refuseIfStale();
@@ -62,6 +71,7 @@ export async function listPage(
         limit,
         timeoutMs,
         share: partitions,
+        isUnproved: !isProved,
       },
       undefined,
       client,

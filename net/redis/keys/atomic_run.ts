@@ -65,7 +65,7 @@ export async function runAtomically(
       const [{ key, database, watched }] = keys as [NamedKey];
       return await runOnKey(client, key, commands.map(({ words }) => words), { database, watched });
     }
-    if (commands.every(({ command }) => !command.isWrite && !command.isScript) && !onlyCounts) {
+    if (commands.every(onlyReads) && !onlyCounts) {
       return await readTogether(client, commands, keys, hold);
     }
     // The script of a key that is only read would run after the commit, which is too late to ask for other keys.
@@ -79,6 +79,10 @@ export async function runAtomically(
   return await runComputed(client, commands, keys, hold, onMessages);
 }
 
+function onlyReads({ command }: KeyCommand): boolean {
+  return !command.isWrite && !command.isScript;
+}
+
 /** Returns the distinct keys of a unit. @throws {RequestFailed} if they are too many for a transaction */
 export async function collectKeys(
   client: CommandClient,
@@ -87,9 +91,10 @@ export async function collectKeys(
 ): Promise<NamedKey[]> {
   const named = new Map(watched.map((key) => [idOf(key.key, key.database), key]));
   const all = commands.flatMap(({ keys, database }) => keys.map((key) => ({ key, database })));
+  const maxKeys = commands.every(onlyReads) ? LIMITS.readTransactionKeys : LIMITS.transactionKeys;
   await forEachInSlices(client, all, (own) => {
     named.getOrInsert(idOf(own.key, own.database), own);
-    if (named.size > LIMITS.transactionKeys) {
+    if (named.size > maxKeys) {
       throw new RequestFailed(definiteFailure("too-large", TOO_MANY_KEYS));
     }
   });

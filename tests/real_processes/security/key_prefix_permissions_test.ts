@@ -3,7 +3,12 @@
  * and changed permissions must apply to open connections.
  */
 
-import { encodeUtf8 } from "../../../storage/util/bytes.ts";
+import { Pauses } from "../../../actors/dynamo/transaction/pauses.ts";
+import { AtomicFileWriter } from "../../../cli/common/text_files.ts";
+import { run } from "../../../cli/run.ts";
+import { CliWorld } from "../../../cli/testing/world.ts";
+import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
+import { decodeUtf8, encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { RealNetwork } from "../../../net/sockets/network.ts";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
 import { Client } from "../../../net/client/client.ts";
@@ -192,4 +197,44 @@ Deno.test("limited users: a script has the rights of its user", async () => {
   );
   assertMatch(await run(reader, "'del', KEYS[1]", "cart:1"), /^-NOPERM/);
   assertEquals(await admin.ask("GET cart:1"), "6");
+});
+
+Deno.test("limited users: an export has whole transactions, and notes and pauses cover no other key", async () => {
+  await using node = await shopNode();
+  const { root, shop } = node;
+  const patient = { timeoutMs: 30_000 };
+  const move = (prefix: string) =>
+    root.atomic().increment(`${prefix}a`, -1).increment(`${prefix}b`, 1).commit(patient);
+  const all = { prefix: new Uint8Array(0), position: null };
+  const first = await shop.admin("notes", all, patient);
+  assert(first.ok);
+  await Promise.all([move("cart:"), move("token:")]);
+  using _ = replacementScope();
+  const scopes: string[] = [];
+  replaceMethod(Pauses.prototype, "set", (set) =>
+    function (this: Pauses, id, scope) {
+      scopes.push(...scope.prefixes.map((prefix) => decodeUtf8(prefix)));
+      set.call(this, id, scope);
+    });
+  const pause = { id: 1, step: "await" } as const;
+  const second = await shop.admin("notes", { ...all, position: first.position, pause }, patient);
+  assertEquals(second.ok && second.keys.map((key) => decodeUtf8(key)).sort(), ["cart:a", "cart:b"]);
+  const refused = await shop.admin("notes", { ...all, prefix: encodeUtf8("token:"), pause }, patient);
+  assertEquals([refused.ok || refused.code, scopes], ["forbidden", ["cart:", "session:"]]);
+
+  // A transfer commits between the export's reads of its two keys.
+  const get = shop.get.bind(shop);
+  let moved: Promise<unknown> | undefined;
+  const getThenMove: Client["get"] = async (...given) => {
+    const found = await get(...given);
+    await (moved ??= move("cart:"));
+    return found as never;
+  };
+  using scratch = new Scratch();
+  const cli = new CliWorld({});
+  cli.connect = () => Promise.resolve(Object.assign(shop, { get: getThenMove }));
+  cli.createFile = (path) => new AtomicFileWriter(path);
+  assertEquals(await run(["export", `${scratch.path}/keys`], cli), 0, cli.stderr);
+  const lines = Deno.readTextFileSync(`${scratch.path}/keys`).trimEnd().split("\n");
+  assertEquals(lines.map((line) => JSON.parse(line).values[0].value).sort(), ["-2", "2"]);
 });
