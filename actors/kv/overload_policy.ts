@@ -17,13 +17,15 @@ import { STALE } from "../messages/coordinator_protocol.ts";
 import { neededMs } from "../calls/timeouts.ts";
 import { type Admission, SHED } from "./admission.ts";
 import type { PendingCall } from "./call_table.ts";
-import { mayWrite } from "./kv_request.ts";
+import { isShortcut, mayWrite } from "./kv_request.ts";
 
 /**
  * The fraction of its remaining time that a call may wait for a permit before it is refused: normally, and under
  * `REFUSE_EARLY` during sustained overload.
  */
 const WAIT_SHARE = 0.6, EARLY_WAIT_SHARE = 0.4;
+/** How long a shortcut may wait for a permit under `BACKPRESSURE`. */
+const SHORTCUT_WAIT_MS = 1_000;
 
 /** Hooks for the start, the timeout and the end of a call's wait for a permit. All times are on the monotonic clock. */
 export interface OverloadPolicy {
@@ -63,10 +65,14 @@ export const REFUSE_EARLY: OverloadPolicy = {
  * Redis has no error that tells a client to slow down; only a late reply does that. A call therefore keeps waiting as
  * long as some call of the same client gets a permit now and then. A client that is not served at all is disconnected,
  * so that it can try another node.
+ *
+ * A shortcut, which stands for many commands, is refused after a short wait, and its commands then run in smaller calls.
+ * A queue of shortcuts would take so long to serve that the clients at its end were disconnected.
  */
 export const BACKPRESSURE: OverloadPolicy = {
-  dueAt: (call) => call.deadline,
+  dueAt: (call, _, now) => isShortcut(call.request) ? now + SHORTCUT_WAIT_MS : call.deadline,
   onDue(call, admission, now) {
+    if (isShortcut(call.request)) return SHED;
     const starvedAt = admission.servedAt(call)! + LIMITS.defaultDeadlineMs;
     if (now < starvedAt) return { dueAt: starvedAt };
     call.reply.from?.dismiss?.();

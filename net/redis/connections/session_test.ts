@@ -69,6 +69,7 @@ function served(
     },
     scripts: { engine: {} },
     busyKeys: new Map(),
+    waitingCommands: 0,
     subscriptions: { countOf: () => 0 },
     stalls: new Stalls(fake().clock),
     kv: { ask, submit, callsInFlight: 0 },
