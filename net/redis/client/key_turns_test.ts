@@ -19,10 +19,10 @@ function compete(turnMs: number): Promise<number[]> {
   return simulation.complete(Promise.all(callers).then(() => served));
 }
 
-Deno.test("callers wait for as long as the turns before them are quick", async () => {
-  assertEquals(await compete(900), Array.from({ length: 20 }, (_, n) => n));
+Deno.test("callers get their turns in the order of their arrival", async () => {
+  assertEquals(await compete(100), Array.from({ length: 20 }, (_, n) => n));
 });
 
-Deno.test("behind slow turns, callers give up after five seconds", async () => {
-  assertEquals(await compete(2_000), [0, 1, 2]);
+Deno.test("callers give up after three seconds, even if the turns before them are quick", async () => {
+  assertEquals(await compete(900), [0, 1, 2, 3]);
 });
