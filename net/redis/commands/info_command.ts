@@ -50,7 +50,7 @@ function sections({ server, user }: ControlClient): Readonly<Record<string, Info
     // Report `loading` while the node cannot serve, because clients such as ioredis then wait before they send.
     persistence: {
       loading: Number(about().refusing !== null || about().isStarting === true),
-      aof_enabled: 1,
+      aof_enabled: Number(server.options.isPersistent),
     },
     replication: { role: "master", connected_slaves: 0 },
     cluster: { cluster_enabled: Number(server.mode === "cluster") },

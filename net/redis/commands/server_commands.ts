@@ -8,17 +8,26 @@ import { type Commands, container, keyless } from "../client/resp_command.ts";
 import { matches } from "../datatypes/glob.ts";
 import { bulk, type RedisReply, ReplyError } from "../datatypes/reply.ts";
 import type { ControlClient } from "../client/control_client.ts";
+import type { RedisPortOptions } from "../options/port_options.ts";
 import { info } from "./info_command.ts";
 
-/** The Redis settings that CONFIG GET reports, because client libraries ask for them. */
-const CONFIG = {
-  save: "",
-  appendonly: "yes",
-  appendfsync: "always",
-  databases: String(LIMITS.databases),
-  maxmemory: "0",
-  "maxmemory-policy": "noeviction",
-};
+/** Returns the Redis settings that CONFIG GET reports, because client libraries ask for them. */
+function settingsOf({ sync, isPersistent }: RedisPortOptions): Record<string, string> {
+  return {
+    save: "",
+    appendonly: isPersistent ? "yes" : "no",
+    appendfsync: appendFsyncOf(isPersistent ? sync : "never"),
+    databases: String(LIMITS.databases),
+    maxmemory: "0",
+    "maxmemory-policy": "noeviction",
+  };
+}
+
+/** Returns the strongest of Redis's three policies whose promise the node keeps. */
+function appendFsyncOf(sync: RedisPortOptions["sync"]): string {
+  if (sync === "always") return "always";
+  return sync !== "never" && sync.intervalMs <= 1_000 ? "everysec" : "no";
+}
 
 /**
  * The maximum number of names that COMMAND INFO, COMMAND DOCS and CONFIG GET accept; more cause an error. These
@@ -30,10 +39,12 @@ export function checkCount(names: Arguments): void {
   if (names.length > MAX_NAMES) throw new ReplyError(`ERR ask for at most ${MAX_NAMES} names at once`);
 }
 
-function config(_: ControlClient, patterns: Arguments): RedisReply {
+function config({ server }: ControlClient, patterns: Arguments): RedisReply {
   checkCount(patterns);
   const wanted = patterns.map((pattern) => bulk(decodeLatin1(parsePattern(pattern)).toLowerCase()));
-  const settings = Object.entries(CONFIG).map(([name, value]) => [bulk(name), bulk(value)] as const);
+  const settings = Object.entries(settingsOf(server.options)).map(([name, value]) =>
+    [bulk(name), bulk(value)] as const
+  );
   return new Map(settings.filter(([name]) => wanted.some((pattern) => matches(pattern, name))));
 }
 
@@ -59,11 +70,19 @@ function wait({ server }: ControlClient, [wanted, timeout]: Arguments): RedisRep
   );
 }
 
-/** Implements WAITAOF. Every replica that WAIT counts already has the write on its disk. */
+/**
+ * Implements WAITAOF. If writes are synced before they are acknowledged, every replica that WAIT counts already has the
+ * write on its disk. Otherwise no disk is known to have it.
+ */
 function waitForDisks(client: ControlClient, [local, ...rest]: Arguments): RedisReply {
   const localCount = parseInteger(local);
   if (localCount < 0 || localCount > 1) throw new ReplyError("ERR numlocal must be 0 or 1");
-  return [1, wait(client, rest)];
+  const replicaCount = wait(client, rest);
+  if (settingsOf(client.server.options).appendfsync === "always") return [1, replicaCount];
+  if (localCount === 0 && parseInteger(rest[0]) <= 0) return [0, 0];
+  throw new ReplyError(
+    "ERR WAITAOF cannot confirm that a write is on disk, unless storage.sync is always and storage.persist is true",
+  );
 }
 
 export const SERVER: Commands<ControlClient> = {

@@ -44,6 +44,8 @@ export class BarePorts {
       network: environment.network,
       node,
       version: "1",
+      sync: "always",
+      isPersistent: true,
       ring: () => this.#ring,
       address: addressOf(number),
       peers: {
