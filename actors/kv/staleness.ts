@@ -21,20 +21,19 @@ export interface ClientActivity {
   readonly lastActiveAt: number;
   /** For a pipelining client: a lower bound on the arrival times of its unanswered commands. */
   readonly pipelineBeganAt?: number;
-  /**
-   * Whether the protocol currently lets the client only receive messages, so that a stall cannot have delayed a write.
-   */
-  readonly canOnlyListen?: boolean;
+  /** Whether a stall cannot have made the client write elsewhere, for example because it can only receive messages. */
+  readonly outlastsStalls?: boolean;
 }
 
 /** Tracks whether one connection is stale. Create it when the connection is accepted. */
 export class Staleness {
-  readonly #acceptedAt: number;
+  /** The stalls that have ended after this time count. */
+  #stallsSince: number;
   /** How many times the node had been cut off from a majority when the connection was accepted. */
   readonly #cutOffCount: number;
 
   constructor(readonly stalls: Stalls, readonly cutOffs: PeerView["cutOffs"]) {
-    this.#acceptedAt = stalls.tick();
+    this.#stallsSince = stalls.tick();
     this.#cutOffCount = cutOffs.count;
   }
 
@@ -50,7 +49,7 @@ export class Staleness {
       return true;
     }
     if (this.wasCutOff(writtenKey)) return true;
-    if (this.hasStalled() && !client.canOnlyListen) return true;
+    if (this.hasStalled() && !client.outlastsStalls) return true;
     const { pipelineBeganAt } = client;
     return pipelineBeganAt !== undefined && this.cutOffs.wasDelayedByCutOff(pipelineBeganAt);
   }
@@ -62,7 +61,12 @@ export class Staleness {
 
   /** Whether the process has stalled during this connection (`actors/runtime/stalls.ts`). */
   hasStalled(): boolean {
-    return this.stalls.hasStalledSince(this.#acceptedAt);
+    return this.stalls.hasStalledSince(this.#stallsSince);
+  }
+
+  /** From now on, counts only the stalls that have ended after `at`. */
+  countStallsSince(at: number): void {
+    this.#stallsSince = at;
   }
 
   /**

@@ -22,7 +22,7 @@ Deno.test("a stall makes the earlier connections stale, except those whose clien
   const earlier = accept();
   clock.nowMs += 3_000;
   assertEquals([accept().isStale(WAITING), earlier.isStale(WAITING)], [false, true]);
-  assertEquals(earlier.isStale({ ...WAITING, canOnlyListen: true }), false);
+  assertEquals(earlier.isStale({ ...WAITING, outlastsStalls: true }), false);
 });
 
 Deno.test("a cut makes the earlier connections stale for the keys that have lost their majority", () => {

@@ -52,6 +52,13 @@ function logIn(client: ControlClient, name: string, password: string): void {
   client.setUser(user);
 }
 
+function auth(client: ControlClient, names: Arguments): RedisReply {
+  if (names.length > 2) throw new ReplyError(SYNTAX_ERROR);
+  const [password, user = "default"] = names.map(decodeUtf8).reverse();
+  logIn(client, user, password!);
+  return "OK";
+}
+
 function hello(client: ControlClient, [version, ...options]: Arguments): RedisReply {
   const wanted = version === undefined
     ? client.protocol
@@ -128,7 +135,7 @@ const CLIENT: Commands<ControlClient> = {
   "no-touch": keyless(3, "Does nothing: denamo does not track access times.", onOrOff),
 };
 
-/** Make a command, such as AUTH, that runs as soon as it arrives: even before a login, or between MULTI and EXEC. */
+/** Make a command, such as AUTH, that runs as soon as it arrives: even before a login. */
 function immediate(
   arity: number,
   summary: string,
@@ -137,6 +144,8 @@ function immediate(
   return { arity, isOpen: true, isImmediate: true, runsAlone: true, summary, run };
 }
 
+const notInTransaction = "a transaction has one user and one protocol";
+
 export const CONNECTION: Commands<ControlClient> = {
   ping: keyless(-1, "Returns PONG, or its argument.", (client, [text, ...others]) => {
     if (others.length > 0) throw new ReplyError("ERR wrong number of arguments for 'ping' command");
@@ -144,13 +153,8 @@ export const CONNECTION: Commands<ControlClient> = {
     return text ?? "PONG";
   }),
   echo: keyless(2, "Returns its argument.", (_, [text]) => text!),
-  hello: immediate(-1, "Chooses the version of the protocol.", hello),
-  auth: immediate(-2, "Logs a user in.", (client, names) => {
-    if (names.length > 2) throw new ReplyError(SYNTAX_ERROR);
-    const [password, user = "default"] = names.map(decodeUtf8).reverse();
-    logIn(client, user, password!);
-    return "OK";
-  }),
+  hello: { ...immediate(-1, "Chooses the version of the protocol.", hello), notInTransaction },
+  auth: { ...immediate(-2, "Logs a user in.", auth), notInTransaction },
   quit: {
     arity: -1,
     isOpen: true,

@@ -17,11 +17,17 @@ import { findCommand } from "../commands/command_table.ts";
 import { sampleCommands } from "../commands/sampled_commands.ts";
 import { replyBytesOf } from "../client/gather.ts";
 import type { ControlClient } from "../client/control_client.ts";
+import { endWatch } from "../client/watched_key.ts";
+import { word } from "../datatypes/arguments.ts";
 import type { Transaction } from "../keys/transaction.ts";
 import { ALREADY_SENT } from "../keys/split_transaction.ts";
 import { type CommandCall, UnknownCommand } from "../client/resp_command.ts";
 
 const NO_LOGIN = "NOAUTH Authentication required.";
+const INTERRUPTED = new ReplyError(
+  "ERR this command has not run, because the node was unavailable during a WATCH or MULTI; send UNWATCH or DISCARD, " +
+    "and try again",
+);
 
 /** The runner passes its session to the commands, and also uses these parts of it. */
 interface RunnerSession extends ControlClient {
@@ -51,15 +57,16 @@ export class CommandRunner {
     const session = this.#session;
     session.server.commandCount++;
     if (call instanceof ReplyError) {
-      if (session.transaction !== null) session.transaction.isBroken = true;
       // Before login, hide the error for an unknown command. It echoes the arguments, which contain a
       // password if the command is a mistyped AUTH.
-      return session.isLoggedIn || !(call instanceof UnknownCommand) ? call : new ReplyError(NO_LOGIN);
+      const isHidden = !session.isLoggedIn && call instanceof UnknownCommand;
+      return this.#reject(words, isHidden ? new ReplyError(NO_LOGIN) : call);
     }
     if (!call.command.isOpen && !session.isLoggedIn) return new ReplyError(NO_LOGIN);
     const refusal = refusalWhileListening(session, call) ?? this.#redirect(call);
     if (refusal !== null) return refusal;
-    if (call.command.isImmediate) return this.#run(call);
+    const isMisplaced = session.transaction !== null && call.command.notInTransaction !== undefined;
+    if (call.command.isImmediate && !isMisplaced) return this.#run(call);
     const kept = session.transaction?.copyOf(words) ?? words;
     const meant = call.command.onArrival?.(session, kept) ?? kept;
     const { command } = call;
@@ -73,6 +80,37 @@ export class CommandRunner {
     return call.keys.length === 0
       ? session.whenRead(work)
       : this.#scheduler.add(call, command, sizeOf(meant), work);
+  }
+
+  /**
+   * Like {@link CommandRunner.take}, for a stale session that stays open because of its WATCH or MULTI. Only the
+   * commands that end those can succeed, and MULTI, so that an UNWATCH inside it does not end the WATCH too early.
+   */
+  takeWhileStale(
+    call: CommandCall | ReplyError,
+    words: readonly Uint8Array[],
+  ): RedisReply | Promise<RedisReply> {
+    const name = word(words[0]);
+    const endsWatch = name === "unwatch" && this.#session.transaction === null;
+    const isAllowed = endsWatch || ["multi", "discard", "reset", "quit"].includes(name);
+    if (call instanceof ReplyError || !isAllowed) return this.#reject(words, INTERRUPTED);
+    try {
+      return call.command.run(this.#session, call.parameters);
+    } catch (error) {
+      return this.errorReplyOf(error);
+    }
+  }
+
+  /** Returns the reply to a rejected command. As in Redis, it breaks the open transaction, which a rejected EXEC ends. */
+  #reject(words: readonly Uint8Array[], error: ReplyError): ReplyError {
+    const session = this.#session;
+    if (session.transaction !== null) session.transaction.isBroken = true;
+    if (word(words[0]) !== "exec") return error;
+    session.transaction = null;
+    endWatch(session);
+    return new ReplyError(
+      `EXECABORT Transaction discarded because of: ${error.message.replace(/^ERR /, "")}`,
+    );
   }
 
   inKeyOrder(keys: readonly Uint8Array[], work: () => Promise<RedisReply>): Promise<RedisReply> {

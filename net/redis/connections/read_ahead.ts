@@ -20,8 +20,8 @@ const CHUNK_BYTES = LIMITS.busyBufferBytes;
 export interface InputOwner {
   readonly connection: Pick<Connection, "read">;
   readonly account: MemoryAccount;
-  /** Whether the session is blocked until the client reads its replies. */
-  readonly awaitsReading: boolean;
+  /** Whether the session needs more than one chunk of input to be read ahead. */
+  readonly readsAhead: boolean;
   /** Records that `count` bytes have just arrived. Returns the current time on the monotonic clock. */
   onArrival(count: number): number;
 }
@@ -110,7 +110,7 @@ export class ReadAhead {
       this.#last.end = 0;
     }
     if (this.#last.end < CHUNK_BYTES) return true;
-    if (!this.owner.awaitsReading || !this.owner.account.tryReadAhead(CHUNK_BYTES)) return false;
+    if (!this.owner.readsAhead || !this.owner.account.tryReadAhead(CHUNK_BYTES)) return false;
     this.#last = this.#addChunk();
     return true;
   }

@@ -6,6 +6,14 @@
  * leaves it completely unserved, or when it takes too long to finish. Its commands then start no further reads or
  * writes. A command that has not run gets no reply, so that the client can safely send it again. Such a command gets an
  * error only if a later command has run, because the protocol cannot skip a reply.
+ *
+ * There are two exceptions:
+ *
+ * - A session with a WATCH or an open MULTI stays open, and its commands fail until it ends them. Some clients would
+ *   otherwise reconnect silently, and run their transaction without the WATCH.
+ * - In a cluster of one node, a client has no other node to fail over to, so a stall matters only if the client has
+ *   left. That shows only at the end of its input. So after a stall, the session holds its commands back and reads ahead
+ *   for the time between two sweeps. It is stale if the input has ended by then.
  */
 
 import { type ClientActivity, Staleness } from "../../../actors/kv/staleness.ts";
@@ -19,6 +27,8 @@ import { RequestFailed } from "../keys/store.ts";
 export interface DismissibleSession extends ClientActivity {
   readonly connection: Connection;
   readonly server: ControlServices & { readonly stalls: Stalls };
+  /** Whether the cluster has only one node. */
+  readonly isAlone: boolean;
   /** Whether the session's user has been changed or removed since the login. */
   isRevoked(): boolean;
   /** Begins to close the connection, without losing a reply. */
@@ -28,6 +38,7 @@ export interface DismissibleSession extends ClientActivity {
 export class SessionStaleness {
   readonly #staleness: Staleness;
   #isDismissed = false;
+  #sweptAt = -Infinity;
   #hasWarnedOfHangUp = false;
   /**
    * The withheld error replies of commands that were refused because the session is stale, since the last sent reply.
@@ -36,6 +47,13 @@ export class SessionStaleness {
 
   constructor(readonly session: DismissibleSession) {
     this.#staleness = new Staleness(session.server.stalls, session.server.options.peers.cutOffs);
+    // A connection that has waited to be accepted during a stall is as old as any other.
+    if (session.isAlone && session.server.stalls.isWaking()) this.#staleness.countStallsSince(-Infinity);
+  }
+
+  /** Whether commands must wait, because it is not known yet whether the client has left during a stall. */
+  get isInDoubt(): boolean {
+    return this.session.isAlone && this.#staleness.hasStalled() && !this.#isDismissed;
   }
 
   /**
@@ -82,7 +100,10 @@ export class SessionStaleness {
    * stays connected after a stall, but a RESP3 subscriber can also write, so it is closed as soon as it sends anything.
    */
   sweep(isSubscriber: boolean): void {
-    if (this.#staleness.wasCutOff() || (this.#staleness.hasStalled() && !isSubscriber)) this.dismiss();
+    if (this.isInDoubt && !this.dismissIfStale()) this.#staleness.countStallsSince(this.#sweptAt);
+    this.#sweptAt = this.session.server.stalls.tick();
+    const mayHaveFailedOver = this.#staleness.hasStalled() && !isSubscriber && !this.session.isAlone;
+    if (this.#staleness.wasCutOff() || mayHaveFailedOver) this.dismiss();
   }
 
   /**

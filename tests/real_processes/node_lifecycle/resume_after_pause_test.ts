@@ -157,7 +157,7 @@ Deno.test("ioredis with its defaults runs no command twice when its node pauses 
 
 for (const hasTls of [false, true]) {
   const how = hasTls ? "with TLS" : "without TLS";
-  Deno.test(`a node that wakes closes its Redis and HTTP connections, and keeps its subscribers, ${how}`, async () => {
+  Deno.test(`a single node that wakes closes its HTTP connections, and those of Redis clients that have left, ${how}`, async () => {
     using scratch = new Scratch();
     const [port, resp, http] = freePorts(3) as [number, number, number];
     const flags = [
@@ -196,7 +196,10 @@ for (const hasTls of [false, true]) {
       for (let count = 0; !hasTls && count < 100; count++) {
         waiting.set(await open(resp), "SET k paid\r\n").set(await open(http), `${PUT}\r\npaid`);
       }
-      for (const [{ socket }, text] of waiting) await new Promise((sent) => socket.write(text, sent));
+      for (const [{ socket }, text] of waiting) {
+        await new Promise((sent) => socket.write(text, sent));
+        if (socket.remotePort === resp) socket.end();
+      }
       await sleep(STALL_MS);
     });
     const clients = [...waiting.keys()];
@@ -212,7 +215,8 @@ for (const hasTls of [false, true]) {
     late.on("error", () => {}).on("data", () => late.destroy()).write(`${PUT}\r\npaid`);
     await until("the end of the connection with a late handshake", () => late.destroyed);
     assertEquals(await askAt(resp, "EXISTS", "k"), 0);
-    await until("the end of the idle connections", () => idleHttp.socket.closed && idleRedis.socket.closed);
+    await until("the end of the idle connection", () => idleHttp.socket.closed);
+    (await idleRedis.ask(...PING)).socket.destroy();
     assertEquals(await askAt(resp, "PUBLISH", "news", "awake"), 1);
     await until("the message", () => subscriber.received.includes("awake"));
     subscriber.socket.destroy();
