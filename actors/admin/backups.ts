@@ -12,33 +12,41 @@ import type {
   BackupChunk,
   BackupOutcome,
   BackupProgress,
-  LastBackup,
+  BackupRequest,
 } from "../messages/backup_protocol.ts";
+import type { BackupCaller, BackupMeeting } from "./backup_meeting.ts";
 
 /** Creates, reads and removes the files of a node's backups. */
 export interface BackupFiles {
   /**
    * Makes a backup in `directory`, or a snapshot for download if `directory` is null. Resolves to an outcome even if
-   * the backup fails.
+   * the backup fails. Without `caller`, it does not meet the other members.
    */
-  make(directory: string | null, onProgress: (fraction: number) => void): Promise<BackupOutcome>;
+  make(
+    directory: string | null,
+    onProgress: (fraction: number) => void,
+    caller: BackupCaller | null,
+  ): Promise<BackupOutcome>;
   /** Reads a chunk of a file of the snapshot; null if the snapshot has no such file. Rejects with a `DiskError`. */
   readSnapshot(path: string, offset: number): Promise<Uint8Array | null>;
   /** Removes the snapshot. Never rejects. */
   clearSnapshot(): Promise<void>;
-  /** Describes the latest backup to a directory. Snapshots for download do not count. */
-  last(): LastBackup | null;
   /** The wall-clock time of the latest finished backup to a directory. Snapshots for download do not count. */
   lastAtMs(): number | null;
 }
 
 export const SNAPSHOT_LEASE_MS = 60_000;
+/** How long a backup to a directory waits for the other members, whose machines have timers of their own. */
+export const MEETING_MS = 180_000;
+/** How long a snapshot waits for the other members. One command asks them all at once. */
+const SNAPSHOT_MEETING_MS = 10_000;
 const NUMBERS = 2 ** 30;
 
 interface Job {
   readonly number: number;
   readonly isSnapshot: boolean;
   fraction: number;
+  waitingFor: readonly string[];
   outcome: BackupOutcome | null;
   /** The time (`Clock.now`) at which the client is considered gone, unless it sends another request first. */
   leaseEndMs: number;
@@ -49,9 +57,13 @@ export class Backups {
   /** The removal of the last snapshot. The next backup waits for it, because it may use the same directory. */
   #clearing = Promise.resolve();
 
-  constructor(readonly files: BackupFiles, readonly environment: Pick<Environment, "random" | "clock">) {}
+  constructor(
+    readonly files: BackupFiles,
+    readonly meeting: BackupMeeting,
+    readonly environment: Pick<Environment, "random" | "clock">,
+  ) {}
 
-  begin(directory: string | null): BackupBegun {
+  begin({ directory, alone }: BackupRequest): BackupBegun {
     this.expire();
     if (this.#job?.outcome === null || this.#hasSnapshot) {
       const message =
@@ -61,12 +73,25 @@ export class Backups {
     }
     // The number is random: a counter would repeat after a restart, and a client could then poll the wrong backup.
     const number = 1 + this.environment.random.integer(NUMBERS);
-    const job: Job = { number, isSnapshot: directory === null, fraction: 0, outcome: null, leaseEndMs: 0 };
+    const job: Job = {
+      number,
+      isSnapshot: directory === null,
+      fraction: 0,
+      waitingFor: [],
+      outcome: null,
+      leaseEndMs: 0,
+    };
     this.#job = job;
     this.#renew(number);
+    const caller: BackupCaller = {
+      waitMs: job.isSnapshot ? SNAPSHOT_MEETING_MS : MEETING_MS,
+      isGone: () => this.environment.clock.now() >= job.leaseEndMs,
+      onWaiting: (addresses) => job.waitingFor = addresses,
+    };
     const failed = (error: unknown): BackupOutcome => ({ ok: false, code: "failed", message: String(error) });
     void this.#clearing
-      .then(() => this.files.make(directory, (fraction) => job.fraction = fraction))
+      .then(() => this.files.make(directory, (fraction) => job.fraction = fraction, alone ? null : caller))
+      .finally(() => this.meeting.leave())
       .catch(failed)
       .then((outcome) => job.outcome = outcome);
     return { ok: true, number };
@@ -74,7 +99,9 @@ export class Backups {
 
   progress(number: number): BackupProgress {
     const job = this.#renew(number);
-    return job === null ? unknown(number) : { ok: true, fraction: job.fraction, outcome: job.outcome };
+    if (job === null) return unknown(number);
+    const { fraction, outcome, waitingFor } = job;
+    return { ok: true, fraction, outcome, ...waitingFor.length > 0 && { waitingFor } };
   }
 
   async read(number: number, path: string, offset: number): Promise<BackupChunk> {
@@ -91,13 +118,18 @@ export class Backups {
 
   /**
    * Releases a snapshot. If it is still being created, the first call to {@link Backups.expire} after it is complete
-   * removes it.
+   * removes it. Cancels any backup that is still waiting for other members.
    */
   async end(number: number): Promise<{ readonly ok: true }> {
-    if (this.#job?.number === number) this.#job.leaseEndMs = -Infinity;
+    if (this.#job?.number === number) this.abandon();
     this.expire();
     await this.#clearing;
     return { ok: true };
+  }
+
+  /** Treats the client of the current backup as gone. */
+  abandon(): void {
+    if (this.#job !== null) this.#job.leaseEndMs = -Infinity;
   }
 
   /** Removes the snapshot if its client's lease has expired. Call this periodically. */

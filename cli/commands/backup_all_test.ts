@@ -133,6 +133,16 @@ test("verify finds a flipped bit, a missing member, and a backup of another ring
     }
   }
   assertEquals(await verify(), [8, [], true]);
+  const mixed = await denamo(stage, "restore --all /b /mixed");
+  const areRestored = mixed.said.members.map(({ restored }: { restored: boolean }) => restored);
+  assertEquals([mixed.code, areRestored], [8, [true, false, true, false]]);
+
+  // Backups of older releases name no instant, and are all restored.
+  for (const part of [0, 1, 2, 3].map((node) => partOf(stage, "/b", node))) {
+    const { instant: _, ...older } = readManifest(disk, part);
+    await writeManifest(disk, part, older);
+  }
+  assertEquals(await verify(), [8, [], true]);
   const { code, said } = await denamo(stage, "restore --all /b /new");
   assertEquals([code, said.risks], [0, (await denamo(stage, "storage verify /b")).said.risks]);
 

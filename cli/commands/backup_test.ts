@@ -246,7 +246,7 @@ Deno.test("restore --trial: the advice has other ports than production, and name
       "--wait",
     ]);
     assertEquals(joined.code, 0);
-    assertEquals((await denamo(["backup", `${scratch}/all/one`, "-p", port])).code, 0);
+    assertEquals((await denamo(["backup", "--alone", `${scratch}/all/one`, "-p", port])).code, 0);
 
     const { stdout } = await denamo(
       ["restore", "--all", "--trial", `${scratch}/all`, `${scratch}/trial`],

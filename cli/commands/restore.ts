@@ -7,12 +7,12 @@ import { SETTINGS } from "../../actors/node/settings_table.ts";
 import { booleanFlag } from "../common/flags.ts";
 import { typed } from "../common/local_node.ts";
 import { counted, type Paint } from "../common/paint.ts";
-import { MISMATCH, onFiles, showDamage } from "./storage.ts";
+import { MISMATCH, onFiles, showDamage, showInstant } from "./storage.ts";
 
 type Restored = Restoration & { readonly path: string };
 
 /** The empty backup set, used when a single member is restored and there are no other backups to compare with. */
-const NO_SET: BackupSet = { rings: [], risks: [], nodes: [] };
+const NO_SET: BackupSet = { rings: [], risks: [], nodes: [], instant: null, skipped: [] };
 
 const MEMBER_RISK =
   "keys deleted since this backup can return if another member is also restored, damaged or lost; instead of " +
@@ -34,6 +34,7 @@ export const restore = command({
     "one. With a PATH, each member in BACKUP gets its own directory inside PATH.\n" +
     "With --all, the command reports what the backups may lose or resurrect, and restores them anyway. To let it\n" +
     "compare backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
+    "It skips a backup that is not of the set's instant, and exits 8, unless a partition would then lack a majority.\n" +
     "After --all, clients of the old cluster fail with wrong-cluster: applications must create new clients.\n" +
     "Without --all, the node keeps its cluster id, so its clients get no such error.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +
@@ -80,7 +81,7 @@ export const restore = command({
             path: plan.path,
             ...await offline.restore(
               environment,
-              { ...plan, isTrial: flags.trial, rings: set.rings },
+              { ...plan, isTrial: flags.trial, rings: set.rings, skipped: set.skipped },
               onPart,
             ),
           });
@@ -91,12 +92,13 @@ export const restore = command({
     const restored = all.filter(({ ring }) => ring !== null).map(({ manifest }) => manifest.node);
     const [notHere, notCompared] = [othersOf(all, restored), othersOf(all, set.nodes)];
     const isOneCluster = new Set(all.flatMap(({ ring }) => ring?.clusterId ?? [])).size <= 1;
-    const isDone = isOneCluster && all.every(({ isRestored }) => isRestored);
+    const isDone = isOneCluster && all.every(({ isRestored, isSkipped }) => isRestored || isSkipped);
     const members = all.map((restored) => {
       const { manifest: { files: _, flags: _flags, ring: _ring, ...manifest }, damage, effect, path } =
         restored;
       return {
         restored: restored.isRestored,
+        skipped: restored.isSkipped,
         path,
         damage,
         effect,
@@ -104,21 +106,32 @@ export const restore = command({
         start: startCommand(restored, flags.trial),
       };
     });
-    const notice = flags.all && isDone && !flags.trial ? CONNECT_ANEW : undefined;
+    const isRestored = isDone && restored.length > 0;
+    const notice = flags.all && isRestored && !flags.trial ? CONNECT_ANEW : undefined;
     const isMemberAtRisk = !flags.all && isDone && !offline.wasOnlyMember(all[0]!.manifest);
     const result = flags.all
-      ? { restored: isDone, isOneCluster, members, notHere, notCompared, risks: set.risks, notice }
+      ? {
+        restored: isRestored,
+        isOneCluster,
+        instant: set.instant,
+        members,
+        notHere,
+        notCompared,
+        risks: set.risks,
+        notice,
+      }
       : { ...members[0], risks: isMemberAtRisk ? [MEMBER_RISK] : [] };
     const shown = printableData({ all, notHere, notCompared, risks: set.risks });
     const inWords = (_: unknown, paint: Paint) =>
       shown.all.map((restoration) => showRestoration(restoration, flags.trial, paint)).join("") +
       (flags.trial ? showRestOfTrial : showRest)(shown.all, shown.notHere, isOneCluster, paint) +
+      (flags.all ? showInstant(set.instant, paint) : "") +
       showRisks(shown.risks, shown.notCompared, paint) +
       (isMemberAtRisk ? `${paint.yellow("● at risk:")} ${MEMBER_RISK}\n` : "") +
       (notice === undefined ? "" : `${notice}\n`);
     show(flags, context, result, inWords);
     if (!isDone) return EXIT.failed;
-    return all.some(({ damage }) => damage.length > 0) ? EXIT.partial : EXIT.done;
+    return all.some(({ damage, isSkipped }) => damage.length > 0 || isSkipped) ? EXIT.partial : EXIT.done;
   },
 });
 
@@ -181,6 +194,9 @@ function adviseStart(restored: Restored, isTrial: boolean): string {
 
 function showRestoration(restored: Restored, isTrial: boolean, paint: Paint): string {
   const { manifest: { node, cluster, keys, takenAt }, damage, effect, path } = restored;
+  if (restored.isSkipped) {
+    return `${paint.yellow("● skipped")} node ${node}; nothing was written to ${path}\n`;
+  }
   if (!restored.isRestored) {
     return `${showDamage(damage, paint)}the backup is damaged; nothing was written to ${path}\n`;
   }

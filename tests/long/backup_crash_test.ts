@@ -89,7 +89,6 @@ class Machine {
         journal,
         copyStore,
         describe,
-        awaitTransactions: () => Promise.resolve([]),
       },
       directory,
       ignore,

@@ -6,6 +6,7 @@
 import type { OnProgress } from "../../../storage/engine/engine.ts";
 import type { Disk } from "../../../storage/env/environment.ts";
 import type { Ring } from "../../dynamo/ring/ring.ts";
+import type { BackupInstant } from "../../messages/backup_protocol.ts";
 import { MANIFEST, readManifest } from "../backup_manifest.ts";
 import { journalDirectory, loadVote, newestRing } from "../data_directory.ts";
 import { contentsOf } from "../directories.ts";
@@ -21,6 +22,8 @@ export interface ClusterVerification {
   readonly missing: readonly string[];
   /** Whether a restore gives all members the same ring. */
   readonly isOneCluster: boolean;
+  /** The instant that a restore brings back; null if the backups are not of one. */
+  readonly instant: BackupInstant | null;
   /** Human-readable descriptions of what a cluster restored from these backups may lose or resurrect. */
   readonly risks: readonly string[];
 }
@@ -39,8 +42,8 @@ export async function verifyCluster(
   onProgress: OnProgress,
 ): Promise<ClusterVerification> {
   const backups: ClusterVerification["backups"][number][] = [];
-  const ownRings: Ring[] = [];
-  const intact = new Set<string>();
+  /** The ring of each member that has an intact backup. */
+  const intact = new Map<string, Ring>();
   for (const [index, path] of paths.entries()) {
     const verification = await verifyDirectory(
       tools,
@@ -50,18 +53,18 @@ export async function verifyCluster(
     backups.push({ path, ...verification });
     if (!verification.whole) continue;
     await withJournal(tools, path, [], (journal) => {
-      ownRings.push(loadVote(journal!).ring);
-      intact.add(journal!.identity);
+      intact.set(journal!.identity, loadVote(journal!).ring);
       return Promise.resolve();
     });
   }
   const set = describeSet(
     backups.filter(({ whole }) => whole).map(({ path }) => readManifest(tools.disk, path)),
   );
-  const rings = ownRings.map((own) => newestRing(own, set.rings));
+  const rings = [...intact].filter(([node]) => !set.skipped.includes(node))
+    .map(([, own]) => newestRing(own, set.rings));
   const absent = rings.flatMap(({ members }) => members).filter(({ id }) => !intact.has(id));
   const missing = [...new Set(absent.map(({ address }) => address))];
   const isOneCluster = new Set(rings.map(({ clusterId, epoch }) => `${clusterId} ${epoch}`)).size <= 1;
   const whole = isOneCluster && missing.length === 0 && backups.every(({ whole }) => whole);
-  return { whole, backups, missing, isOneCluster, risks: set.risks };
+  return { whole, backups, missing, isOneCluster, instant: set.instant, risks: set.risks };
 }

@@ -12,6 +12,7 @@ import { openEngine } from "../../../storage/open.ts";
 import { statsOfClientData } from "../../replica_store/key_counts.ts";
 import { journalDirectory, loadVote } from "../data_directory.ts";
 import { missingFrom, readManifest } from "../backup_manifest.ts";
+import type { BackupInstant } from "../../messages/backup_protocol.ts";
 import { LOSS_RISK } from "../backup_risks.ts";
 import { hasLoss } from "../lost_data.ts";
 import type { NodeJournal } from "../node_journal.ts";
@@ -73,6 +74,8 @@ export interface Verification {
   readonly whole: boolean;
   readonly damage: readonly Damage[];
   readonly stores: readonly EngineStats[];
+  /** For an intact backup: the instant that it shares with other members' backups, or null. */
+  readonly instant?: BackupInstant | null;
   /** Present if the node had lost data that the operator had not accepted. */
   readonly risks?: readonly string[];
 }
@@ -104,10 +107,10 @@ export async function verifyDirectory(
     }
   });
   const whole = damage.length === 0;
-  const isBackupWithLoss = whole && isBackup(tools.disk, path) &&
-    readManifest(tools.disk, path).risks.includes(LOSS_RISK);
-  const hasLostData = isBackupWithLoss || hasLoss(tools.disk, path);
-  return { whole, damage, stores, ...hasLostData && { risks: [LOSS_RISK] } };
+  const manifest = whole && isBackup(tools.disk, path) ? readManifest(tools.disk, path) : null;
+  const hasLostData = manifest?.risks.includes(LOSS_RISK) || hasLoss(tools.disk, path);
+  const instant = manifest?.instant?.members.includes(manifest.node) ? manifest.instant : null;
+  return { whole, damage, stores, ...manifest && { instant }, ...hasLostData && { risks: [LOSS_RISK] } };
 }
 
 const REPAIR_ADVICE =

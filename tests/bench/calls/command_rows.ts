@@ -32,7 +32,7 @@ async function ensure(cli: CommandLine, name: string, line: string): Promise<voi
 }
 
 function ensureBackup(cli: CommandLine, { keys }: RowScene): Promise<void> {
-  return ensure(cli, `backup-${keys}`, `backup ${cli.directory}/backup-${keys}`);
+  return ensure(cli, `backup-${keys}`, `backup --alone ${cli.directory}/backup-${keys}`);
 }
 
 /** Makes the row of a command that needs the directory of a stopped node. It gets a restored backup. */
@@ -65,7 +65,7 @@ export const COMMAND_ROWS: Rows<CommandLine> = {
     begin: (cli, { keys }) => ensure(cli, `keys-${keys}-0`, `export --prefix user: keys-${keys}-0`),
     measure: command(({ keys }) => `import keys-${keys}-0`),
   },
-  "backup": (cli) => denamo(cli, `backup ${cli.directory}/${crypto.randomUUID()}`),
+  "backup": (cli) => denamo(cli, `backup --alone ${cli.directory}/${crypto.randomUUID()}`),
   "restore": {
     begin: ensureBackup,
     measure: command(({ keys }) => `restore backup-${keys} ${crypto.randomUUID()}`),

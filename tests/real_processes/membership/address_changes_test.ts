@@ -90,7 +90,8 @@ if (!IS_DAY) {
     for (const [index, port] of first.entries()) {
       await using client = await Client.connect(`127.0.0.1:${port}`, { discover: false });
       await until("the end of the joins", async () => (await client.admin("status", {})).state === "serving");
-      assertEquals((await denamo(["backup", `${scratch.path}/backup${index}`, "-p", `${port}`])).code, 0);
+      const backup = ["backup", "--alone", `${scratch.path}/backup${index}`, "-p", `${port}`];
+      assertEquals((await denamo(backup)).code, 0);
     }
     await Promise.all(before.map((server) => server.kill()));
     const after = await Promise.all(second.map(async (port, index) => {

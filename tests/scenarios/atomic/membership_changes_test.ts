@@ -131,7 +131,7 @@ for (const how of ["removed by force", "replaced by a new node"] as const) {
 
 async function backUp({ cluster, until }: Stage, index: number): Promise<void> {
   await using client = await cluster.connect({ to: [index] });
-  const begun = await client.admin("backup", { directory: "/backup" });
+  const begun = await client.admin("backup", { directory: "/backup", alone: true });
   assert(begun.ok);
   await until(async () => {
     const progress = await client.admin("backupProgress", { number: begun.number });

@@ -92,7 +92,7 @@ function withTerms(
 
 async function backUp({ cluster, until }: Stage, index: number) {
   await using client = await cluster.connect({ to: [index] });
-  const begun = await client.admin("backup", { directory: "/backup" });
+  const begun = await client.admin("backup", { directory: "/backup", alone: true });
   assert(begun.ok);
   const askProgress = () => client.admin("backupProgress", { number: begun.number });
   await until(async () => await askProgress().then((progress) => progress.ok && progress.outcome !== null));

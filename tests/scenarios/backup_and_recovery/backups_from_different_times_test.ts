@@ -1,9 +1,10 @@
 /**
- * If the nodes of a cluster are backed up at different times, a restore can lose a write or resurrect a deleted key.
- * The tests show when this happens, and check that `backup` and `restore` warn in those cases and not for a safe set of
- * backups.
+ * If the nodes of a cluster are backed up at different times, with `--alone` or by an older release, a restore can lose a
+ * write or resurrect a deleted key. The tests show when this happens, and check that `restore` names those risks only
+ * in those cases.
  */
 
+import { TORN_RISK } from "../../../actors/node/backup_instant.ts";
 import { run } from "../../../cli/run.ts";
 import { CliWorld } from "../../../cli/testing/world.ts";
 import { assert, assertEquals, assertMatch } from "../../../storage/util/testing/assert.ts";
@@ -26,11 +27,13 @@ async function denamo(stage: Stage, index: number, line: string): Promise<string
   world.connect = () => stage.cluster.connect({ to: [index] });
   const code = await run(line.split(" "), world);
   assertEquals(world.stderr, "");
-  return [code, ...JSON.parse(world.stdout).risks ?? []].join(" ");
+  const risks: string[] = JSON.parse(world.stdout).risks ?? [];
+  // Every set in this file has that risk: see `one_instant_test.ts`.
+  return [code, ...risks.filter((risk) => risk !== TORN_RISK)].join(" ");
 }
 
 function backUp(stage: Stage, index: number, directory = "/set/own"): Promise<string> {
-  return denamo(stage, index, `backup ${directory}`);
+  return denamo(stage, index, `backup --alone ${directory}`);
 }
 
 /** Restores and starts these nodes, each with the manifests of all. Every machine must report `expected`. */
@@ -78,12 +81,12 @@ async function read({ cluster }: Stage, key: string, r = 3): Promise<string[]> {
   return (await client.get(key, { r })).texts();
 }
 
-Deno.test("a delete that is collected between two nodes' backups is undone, and backup and restore warn of it", () =>
+Deno.test("a delete that is collected between two nodes' backups is undone, and restore warns of it", () =>
   onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
     await (await stage.cluster.connect()).put("key", "deleted", { w: 3 });
     assertEquals(await backUp(stage, 0), "0");
     await deleteAndCollect(stage, "key");
-    for (const index of [1, 2]) assertMatch(await backUp(stage, index), /^8 tombstones were collected/);
+    for (const index of [1, 2]) assertEquals(await backUp(stage, index), "0");
     await restoreAll(stage, ALL, /^0 tombstones were collected .* may return$/);
     assertEquals(await read(stage, "key"), ["deleted"]);
   }));
@@ -134,7 +137,7 @@ Deno.test("backups from before and after a join are reported, and form one trial
     assert((await candidate.admin("join", { known: cluster.node(0).address }, { timeoutMs: 30_000 })).ok);
     assertMatch(await backUp(stage, 1), /^8 a membership change was in progress/);
     await untilSettled(stage, others(4));
-    assertMatch(await backUp(stage, 2), /^8 the membership changed/);
+    assertEquals(await backUp(stage, 2), "0");
     cluster.kill(3);
     await restoreAll(stage, ALL, /^0 the membership changed/, "--all --trial");
     for (const key of KEYS) assertEquals(await read(stage, key, 2), ["v"]);
@@ -148,7 +151,7 @@ Deno.test("a member that gained partitions after its backup fetches them before 
     assert((await client.admin("leave", {}, { timeoutMs: 30_000 })).ok);
     await stage.until(async () => (await statusOf(stage, 0)).members === 3);
     await untilSettled(stage, ALL);
-    for (const index of [1, 2]) assertMatch(await backUp(stage, index), /^8 the membership changed/);
+    for (const index of [1, 2]) assertEquals(await backUp(stage, index), "0");
     await restoreAll(stage, ALL, /^0 the membership changed/);
     for (const key of KEYS) assertEquals(await read(stage, key, 1), ["v"]);
   }));
@@ -162,28 +165,6 @@ async function cutPower(stage: Stage, index: number): Promise<void> {
   await stage.cluster.start(index);
   await untilSettled(stage, ALL);
 }
-
-Deno.test("last backup: a restarted node calls a good set safe, and still exposes an unsafe one", () =>
-  onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
-    const client = await stage.cluster.connect();
-    for (const key of ["a", "b"]) await client.put(key, "deleted", { w: 3 });
-    for (const index of ALL) assertEquals(await backUp(stage, index, "/yesterday"), "0");
-    await deleteAndCollect(stage, "a");
-    await stage.sleep(60_000);
-    await cutPower(stage, 0);
-    assertEquals(await backUp(stage, 0), "0");
-    await cutPower(stage, 0);
-    await deleteAndCollect(stage, "b");
-    assertMatch(await backUp(stage, 1), /^8 tombstones were collected after the backup of node1\S+ and/);
-  }));
-
-Deno.test("last backup: a member's first backup is not compared with one that is being superseded", () =>
-  onStageWithPast({ nodes: 3, internals: SOON }, async (stage) => {
-    await (await stage.cluster.connect()).put("key", "deleted", { w: 3 });
-    assertEquals(await backUp(stage, 0, "/yesterday"), "0");
-    await deleteAndCollect(stage, "key");
-    assertEquals(await Promise.all(ALL.map((index) => backUp(stage, index))), ["0", "0", "0"]);
-  }));
 
 Deno.test("last backup: its time survives a power cut, ignores a failed backup, and ends with its cluster", () =>
   onStageWithPast({ nodes: 3 }, async (stage) => {
@@ -221,7 +202,7 @@ Deno.test("last backup: a backup succeeds although the node's journal has no roo
   }));
 
 function tryBackup(stage: Stage, directory: string) {
-  return type(stage, 0, `denamo backup ${directory} --host ${addressOf(0).replace(":", " -p ")}`);
+  return type(stage, 0, `denamo backup --alone ${directory} --host ${addressOf(0).replace(":", " -p ")}`);
 }
 
 Deno.test("a backup into a read-only or forbidden directory fails with advice", () =>

@@ -7,10 +7,10 @@ import { nodeName, type Stage } from "./stage.ts";
 
 export const BACKUP = "/backup";
 
-/** Make a backup of a running node. */
+/** Make a backup of a running node, without waiting for the other members. */
 export async function backUp({ cluster, until }: Stage, index: number): Promise<void> {
   await using client = await cluster.connect({ to: [index] });
-  const begun = await client.admin("backup", { directory: BACKUP });
+  const begun = await client.admin("backup", { directory: BACKUP, alone: true });
   assert(begun.ok, JSON.stringify(begun));
   await until(async () => {
     const progress = await client.admin("backupProgress", { number: begun.number });

@@ -26,7 +26,7 @@ async function assertKeys(stage: Stage, keys: number, directory: string): Promis
   assertEquals(nodeMetrics(status).denamo_keys?.[2], keys, "metric");
   assertEquals(status.store.keys, keys, "status");
   await using client = await stage.cluster.connect();
-  const begun = await client.admin("backup", { directory });
+  const begun = await client.admin("backup", { directory, alone: true });
   assert(begun.ok);
   await stage.until(async () => {
     const progress = await client.admin("backupProgress", { number: begun.number });
