@@ -5,15 +5,13 @@
 
 import { LeaderRouter } from "../../../actors/coordinator/atomic/leader_router.ts";
 import { until as untilTick } from "../../../actors/coordinator/common/operation.ts";
-import * as backupRisks from "../../../actors/node/backup_risks.ts";
 import { verifyDirectory } from "../../../actors/node/offline/inspect.ts";
 import type { Client } from "../../../net/client/client.ts";
 import { nodeMetrics } from "../../../net/http/metrics.ts";
 import { replacementScope, replaceMethod } from "../../../net/test_cluster/instruments/methods.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
-import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
-import { substitute, testWithSubstitutes } from "../../../storage/util/testing/substitute.ts";
-import { readManifest } from "../../../actors/node/backup_manifest.ts";
+import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { backUpMembers } from "../helpers/backup_sets.ts";
 import { BACKUP, backUp, lose, putBack } from "../helpers/backups.ts";
 import { recoverWithout } from "../helpers/disaster_recovery.ts";
 import { withoutStore } from "../helpers/lost_copies.ts";
@@ -88,10 +86,6 @@ async function restoreAll(held: Held): Promise<void> {
   held.delay(null);
   for (const index of ALL) await putBack(held, index, true);
   for (const index of ALL) await held.cluster.start(index);
-}
-
-function risksAt({ world }: Stage, index: number): readonly string[] {
-  return readManifest(world.environment(nodeName(index)).disk, BACKUP).risks;
 }
 
 Deno.test("status and the metrics count transactions, and report a key that stays held until its ledger is back", () =>
@@ -169,40 +163,25 @@ Deno.test("an export has an acknowledged transaction that is unfinished, and non
     assertEquals(await exportValues(), ['"new"', '"new"']);
   }));
 
-/** The owner begins its backup before the finishes, and the coordinator after its ledger has forgotten the commit. */
-function backUpBeforeFinish(): Promise<void> {
-  return withTwoKeys(async (held) => {
-    held.delay("finish");
-    await held.commit();
-    const first = backUp(held, OWNER);
-    await held.sleep(2_000);
-    held.delay(null);
-    await first;
-    await held.sleep(500);
-    await held.client.atomic().set("other", "1").set("another", "2").commit();
-    for (const index of [1, COORDINATOR]) await backUp(held, index);
-    assertEquals(ALL.flatMap((index) => risksAt(held, index)), []);
-    await restoreAll(held);
-    assertEquals(await readWhenFree(held), ["new", "new"], "an acknowledged transaction is lost");
-  });
-}
-
-Deno.test("a backup waits for the finish of an acknowledged transaction", backUpBeforeFinish);
-
-testWithSubstitutes(
-  "planted bug: a backup does not wait for finishes; a restore loses the transaction",
-  async () => {
-    substitute(backupRisks, () => ({ awaitTransactions: () => Promise.resolve([]) }));
-    await assertRejects(backUpBeforeFinish, Error, "an acknowledged transaction is lost");
-  },
-);
-
-Deno.test("a backup lists a transaction that stays unfinished as a risk, and a restore finishes it", () =>
+Deno.test("a backup set has an acknowledged transaction that is unfinished, and a restore finishes it", () =>
   withTwoKeys(async (held) => {
     held.delay("finish");
     await held.commit();
-    for (const index of ALL) await backUp(held, index);
-    assertMatch(risksAt(held, OWNER).join(), /^node3.invalid:3003 had not finished a committed transaction/);
+    assertEquals(await backUpMembers(held, ALL, BACKUP), ["0", "0", "0"]);
+    await restoreAll(held);
+    assertEquals(await readWhenFree(held), ["new", "new"]);
+  }));
+
+Deno.test("a backup set has a transaction that its ledger forgets between the starts of the members' backups", () =>
+  withTwoKeys(async (held) => {
+    held.delay("finish");
+    await held.commit();
+    const first = backUpMembers(held, [OWNER], BACKUP);
+    await held.sleep(2_000);
+    held.delay(null);
+    await held.sleep(500);
+    await held.client.atomic().set("other", "1").set("another", "2").commit();
+    assertEquals([...await backUpMembers(held, [1, COORDINATOR], BACKUP), ...await first], ["0", "0", "0"]);
     await restoreAll(held);
     assertEquals(await readWhenFree(held), ["new", "new"]);
   }));
