@@ -21,7 +21,8 @@ export function listRoute(kv: Pick<Kv, "ask">): Route {
     summary: "List the keys with a prefix in byte order, with their values",
     description:
       "A listing is neither linearizable nor a snapshot, but a key that exists throughout is returned " +
-      "exactly once. A response may have fewer entries than `limit`, or none, even if more follow: the " +
+      "exactly once, and each response shows a transaction wholly or not at all. " +
+      "A response may have fewer entries than `limit`, or none, even if more follow: the " +
       "listing ends when `cursor` is null.",
     headers: TRACE_HEADER,
     query: {
