@@ -230,14 +230,15 @@ Deno.test("a transaction whose prepare is unanswered at its deadline fails defin
   }));
 
 Deno.test("a transaction may replace 32 MiB of values, and fails above that before it has rewritten them", () =>
-  onStage({ nodes: 3, node: { resp: { port: PORT } } }, async ({ cluster, world }) => {
+  onStage({ nodes: 3, node: { resp: { port: PORT } } }, async ({ cluster, world, sleep }) => {
     const client = await cluster.connect();
     const large = others(LIMITS.transactionBytes / 2 ** 20).map((n) => `large${n}`);
-    const fill = () => client.setMany(large.map((key) => [key, new Uint8Array(2 ** 20)]));
+    const fill = () => client.setMany(large.map((key) => [key, new Uint8Array(2 ** 20)]), { w: 3 });
     const remove = (keys: string[]) =>
       keys.reduce((writes, key) => writes.delete(key), client.atomic()).commit({ timeoutMs: 30_000 });
     const countKeys = async () => (await Array.fromAsync(client.keys())).length;
     await Promise.all([fill(), client.set("byte", "x")]);
+    await sleep(3_000); // until the flushes of the values have ended
     const diskBytes = () =>
       world.disk(nodeName(0)).snapshot().values().reduce((sum, file) => sum + (file?.length ?? 0), 0);
     const bytesBefore = diskBytes();
