@@ -68,10 +68,19 @@ export function withTransactions(plan: Plan, random: SimulatedRandom): Plan {
     ...layout,
     keys: types.length,
     types,
-    clients,
+    clients: faults.some(({ kind }) => kind === "no-space")
+      ? clients.map((calls) => calls.map(withoutSplit))
+      : clients,
     faults,
     timeoutMs: LIMITS.defaultDeadlineMs,
   };
+}
+
+/** On a full disk, a DEL of several keys is atomic only inside a MULTI. */
+function withoutSplit(call: PlannedCall): PlannedCall {
+  const { via, parts = [] } = call;
+  const maySplit = via === "command" && parts.length > 1 && parts.every(({ write }) => write === "delete");
+  return maySplit ? { ...call, via: "MULTI" } : call;
 }
 
 /**
