@@ -101,7 +101,7 @@ function changeParts(change: (part: Part) => Part): void {
 
 // deno-fmt-ignore
 export const TRANSACTION_BUGS: readonly TransactionBug[] = [
-  bug("a read ignores an intent", "crashes", 193, () => ignoreIntents(({ kind }) => kind === "read")),
+  bug("a read ignores an intent", "crashes", 617, () => ignoreIntents(({ kind }) => kind === "read")),
   bug("a waiter answers from its first read", "calm", 6, answerFromFirstRead),
   bug("the ledger forgets a commit before all its finishes", "slowFinishes", 1, () =>
     substituteMethod(CoordinatorRun.prototype, "end", (original) => function (this: CoordinatorRun, attempt) {
