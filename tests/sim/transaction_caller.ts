@@ -56,10 +56,13 @@ export class TransactionCaller {
     const beginReads = () =>
       parts.filter(({ isChecked }) => isChecked).map(({ key }) => history.begin({ ...usual, key }));
     let calls: readonly ClientOperation[] = [];
+    let hasFailed = false;
     const body = async (scope: TransactionScope) => {
       for (const call of calls) history.fail(call, { definite: true, message: "the function runs again" });
       calls = beginReads();
-      this.#recordReads(calls, await scope.getMany(calls.map(({ key }) => key)));
+      const results = await scope.getMany(calls.map(({ key }) => key));
+      if (hasFailed) return; // the timeout or the signal has ended the call just before these results
+      this.#recordReads(calls, results);
       const transaction = history.operations.length;
       calls = parts.map((part) => this.#begin(part, transaction, {}));
       for (const call of calls) write(scope, call);
@@ -69,6 +72,7 @@ export class TransactionCaller {
       for (const call of calls) history.succeed(call, replyOf(call));
     } catch (error) {
       if (!(error instanceof DenamoError)) throw error;
+      hasFailed = true;
       if (calls.length === 0) calls = [history.begin({ ...usual, key: parts[0]!.key })];
       for (const call of calls) history.fail(call, error);
     }
