@@ -22,6 +22,10 @@ export class SocketConnection implements Connection {
     socket.on("close", () => this.#onEnd());
   }
 
+  unref(): void {
+    this.socket.unref();
+  }
+
   async read(into: Uint8Array): Promise<number | null> {
     while (this.#isOpen) {
       // Read at most the high-water mark. A larger read would raise the mark, and the socket would buffer ever more
