@@ -66,8 +66,8 @@ export const REFUSE_EARLY: OverloadPolicy = {
  * long as some call of the same client gets a permit now and then. A client that is not served at all is disconnected,
  * so that it can try another node.
  *
- * A shortcut, which stands for many commands, is refused after a short wait, and its commands then run in smaller calls.
- * A queue of shortcuts would take so long to serve that the clients at its end were disconnected.
+ * A shortcut, which stands for many commands, is refused after a short wait, and its commands then run in smaller
+ * calls. A queue of shortcuts would take so long to serve that the clients at its end were disconnected.
  */
 export const BACKPRESSURE: OverloadPolicy = {
   dueAt: (call, _, now) => isShortcut(call.request) ? now + SHORTCUT_WAIT_MS : call.deadline,

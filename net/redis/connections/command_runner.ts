@@ -101,7 +101,7 @@ export class CommandRunner {
     }
   }
 
-  /** Returns the reply to a rejected command. As in Redis, it breaks the open transaction, which a rejected EXEC ends. */
+  /** Answers a rejected command, and breaks the open transaction. As in Redis, a rejected EXEC ends it. */
   #reject(words: readonly Uint8Array[], error: ReplyError): ReplyError {
     const session = this.#session;
     if (session.transaction !== null) session.transaction.isBroken = true;

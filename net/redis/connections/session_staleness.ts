@@ -12,8 +12,8 @@
  * - A session with a WATCH or an open MULTI stays open, and its commands fail until it ends them. Some clients would
  *   otherwise reconnect silently, and run their transaction without the WATCH.
  * - In a cluster of one node, a client has no other node to fail over to, so a stall matters only if the client has
- *   left. That shows only at the end of its input. So after a stall, the session holds its commands back and reads ahead
- *   for the time between two sweeps. It is stale if the input has ended by then.
+ *   left. That shows only at the end of its input. So after a stall, the session holds its commands back and reads
+ *   ahead for the time between two sweeps. It is stale if the input has ended by then.
  */
 
 import { type ClientActivity, Staleness } from "../../../actors/kv/staleness.ts";

@@ -1,4 +1,4 @@
-/** Real clients with their default options resend commands and reconnect silently. No update may be lost or repeated. */
+/** By default, real clients resend commands and reconnect silently. No update may be lost or repeated. */
 
 import { Redis } from "ioredis";
 import { assert, assertEquals, assertMatch, assertRejects } from "../../../storage/util/testing/assert.ts";
