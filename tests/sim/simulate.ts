@@ -40,6 +40,7 @@ import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { layoutOf, zoneOf } from "./plans/zones.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
 import { type ClusterInternals, smallNodes } from "./small_nodes.ts";
+import { BackupSets } from "./backups/backup_sets.ts";
 import { work } from "./application.ts";
 import { judgeUnanswered } from "./checkers/unanswered.ts";
 import { Caller } from "./workload.ts";
@@ -103,6 +104,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const lossReports: string[] = [];
   let isHealed = false;
   let hintActors = 0;
+  const backups = new BackupSets(plan);
   const resent = new Resent();
   const disturbances = new Disturbances();
   const durability = new Durability(plan.members, plan.zones && plan.hosts);
@@ -159,7 +161,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   await cluster.run(async () => {
     if (past) await past.create(cluster);
     equip(world, plan);
-    await workAll(plan, cluster, history, past);
+    await Promise.all([workAll(plan, cluster, history, past), takeBackups(backups, cluster)]);
     isHealed = true;
     await cluster.heal().catch((error: Error) => {
       violations.push({ checker: "a node does not serve after healing", detail: error.message });
@@ -187,6 +189,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   const evidence = { ...evidenceOf(plan, cluster, hintActors), resent: resent.count, operations, ending };
   violations.push(...durability.violations, ...past?.violations ?? [], ...check(evidence), ...logged);
   violations.push(...noFalseReports(plan, lossReports));
+  const figures = figuresOf(evidence, cluster, endsMs, past);
   const report = {
     plan,
     operations,
@@ -195,15 +198,15 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
     lateRetries: lateRetries(evidence),
     undecided: countUndecided(evidence) + countUndecidedOverwritten(evidence),
     injected: Object.fromEntries([...world.injected].sort(([a], [b]) => a < b ? -1 : 1)),
-    figures: figuresOf(evidence, cluster, endsMs, past),
-    waits: waits.counts,
+    waits: { ...waits.counts },
     traceHash: world.traceHash,
     trace: world.trace(),
     events: world.eventCount,
     simulatedMs: world.now(),
   };
   await cluster[Symbol.asyncDispose]();
-  return report;
+  violations.push(...await backups.check());
+  return { ...report, figures: { ...figures, ...backups.counts } };
 }
 
 /** Checks that the hash tree leaves saved in a freshly opened store match the store's records. */
@@ -299,6 +302,12 @@ async function workAll(plan: Plan, cluster: Cluster, history: History, past: Pas
   }));
   await reading;
   await sleepUntil(plan.forMs);
+}
+
+function takeBackups(backups: BackupSets, cluster: Cluster): Promise<void> {
+  const { plan } = backups;
+  const members = () => memberAddresses(plan, cluster).map((address) => cluster.indexOf(address));
+  return backups.take(cluster, () => connectToAny(cluster, [...Array(plan.members).keys()]), members);
 }
 
 /** Connects to the first running node among `founders` and the nodes that joined later. Retries until it succeeds. */

@@ -7,6 +7,7 @@ const ACCOUNTS = Array.from({ length: 24 }, (_, number) => `bank/account${number
 const MAX_TELLERS = 8;
 /** Each teller counts its transfers in a key of its own, within the transfers. */
 const COUNTS = Array.from({ length: MAX_TELLERS }, (_, number) => `bank/count${number}`);
+export const TELLER_KEYS: readonly string[] = [...ACCOUNTS, ...COUNTS];
 /** How long a teller pauses after a failed transfer. */
 const PAUSE_MS = 200;
 
@@ -23,7 +24,7 @@ export interface BankTotals {
 }
 
 export async function readTotals(client: Client): Promise<BankTotals> {
-  const results = await client.getMany([...ACCOUNTS, ...COUNTS], { linearizable: true, timeoutMs: 30_000 });
+  const results = await client.getMany([...TELLER_KEYS], { linearizable: true, timeoutMs: 30_000 });
   const numbers = results.map((result) => Number(result.text() ?? 0));
   const sum = (part: readonly number[]) => part.reduce((sum, number) => sum + number, 0);
   return { balance: sum(numbers.slice(0, ACCOUNTS.length)), transfers: sum(numbers.slice(ACCOUNTS.length)) };

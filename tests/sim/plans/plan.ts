@@ -130,6 +130,8 @@ export interface Plan {
   readonly isWatched?: boolean;
   /** Whether the cluster begins with collected tombstones and older versions; see `../past.ts`. Default: false. */
   readonly hasPast?: boolean;
+  /** When backup sets are taken, beside transfers; see `../backups/backup_sets.ts`. Default: never. */
+  readonly backupsAtMs?: readonly number[];
   /** The number of replicas, and the default R and W. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number };
   /** Whether quorums are sloppy by default, so that fallback nodes accept writes for replicas that are down. */

@@ -71,6 +71,7 @@ const plan = exact({
   ),
   isWatched: optional(flag),
   hasPast: optional(flag),
+  backupsAtMs: optional(list(integer(0), 100)),
   quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),
   sloppy: optional(flag),
   hintBytes: optional(integer(0, 1 << 30)),

@@ -52,6 +52,7 @@ export const SIMPLER: readonly ((plan: Plan) => Plan[])[] = [
   fewerNodes,
   noJoins,
   noPast,
+  noBackups,
   plainEngine,
   usualSizes,
   usualLimits,
@@ -92,6 +93,10 @@ function noJoins(plan: Plan): Plan[] {
     members: plan.nodes,
     faults: plan.faults.filter(({ kind }) => kind !== "join"),
   }];
+}
+
+function noBackups({ backupsAtMs, ...rest }: Plan): Plan[] {
+  return backupsAtMs ? [rest] : [];
 }
 
 function noPast({ hasPast, ...rest }: Plan): Plan[] {

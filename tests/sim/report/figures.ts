@@ -34,6 +34,9 @@ export const TRANSACTION_FIGURES = [
   "pipelined",
 ] as const;
 
+/** The counts of backup sets of one instant, and of those that were restored and checked. */
+export const BACKUP_FIGURES = ["backup sets", "restored sets"] as const;
+
 /** The events that need several nodes per machine. Each is counted at most once per history. */
 export const MACHINE_FIGURES = [
   "machines added",
@@ -54,6 +57,7 @@ export const FIGURES = [
   "atomic in doubt",
   "judged overwrites",
   ...TRANSACTION_FIGURES,
+  ...BACKUP_FIGURES,
   "aborted in doubt",
   "closed in doubt",
   "taken back",
@@ -86,7 +90,7 @@ export function figuresOf(
   cluster: Cluster,
   endsMs: readonly number[],
   past: Past | null,
-): Readonly<Record<Figure, number>> {
+): Readonly<Record<Exclude<Figure, (typeof BACKUP_FIGURES)[number]>, number>> {
   const { operations, ending: { nodes } } = evidence;
   const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
   const count = (isIn: (operation: ClientOperation) => boolean) => operations.filter(isIn).length;
