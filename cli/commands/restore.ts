@@ -34,7 +34,7 @@ export const restore = command({
     "one. With a PATH, each member in BACKUP gets its own directory inside PATH.\n" +
     "With --all, the command reports what the backups may lose or resurrect, and restores them anyway. To let it\n" +
     "compare backups on different machines, copy each member's backup.json to BACKUP/NAME.json on every machine.\n" +
-    "It skips a backup that is not of the set's instant, and exits 8, unless a partition would then lack a majority.\n" +
+    "It skips a backup from outside the set's instant, and exits 8, unless a partition would then lack a majority.\n" +
     "After --all, clients of the old cluster fail with wrong-cluster: applications must create new clients.\n" +
     "Without --all, the node keeps its cluster id, so its clients get no such error.\n" +
     "The nodes may have new addresses. If all of them do, start each with some of the new ones as --seeds.\n" +

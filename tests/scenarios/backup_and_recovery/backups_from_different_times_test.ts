@@ -1,6 +1,6 @@
 /**
- * If the nodes of a cluster are backed up at different times, with `--alone` or by an older release, a restore can lose a
- * write or resurrect a deleted key. The tests show when this happens, and check that `restore` names those risks only
+ * If the nodes of a cluster are backed up at different times, with `--alone` or by an older release, a restore can lose
+ * a write or resurrect a deleted key. The tests show when this happens, and check that `restore` names those risks only
  * in those cases.
  */
 

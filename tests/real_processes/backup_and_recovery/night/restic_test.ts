@@ -144,15 +144,24 @@ Deno.test({
       assertEquals(JSON.parse(exported), { key: "customer:42:name", values: [{ value: "Ann" }] });
     }
 
+    // A member's backup waits for those of the other members.
+    const accompany = async (...indexes: number[]) => {
+      for (const index of indexes) {
+        const directory = `${scratch.path}/${crypto.randomUUID()}`;
+        const other = await fleet.door(index);
+        await until("a backup to begin", async () => (await other.admin("backup", { directory })).ok);
+      }
+    };
     for (const wiped of ["", "/snapshots/*"]) {
       await second.run(`rm -r ${scratch.path}/remote/node2.example${wiped}`);
+      await accompany(0, 2);
       assertMatch(await second.run("denamo-backup run 2>&1", 2), /all earlier ones are missing/);
       assertEquals((await second.listTags()).length, 1);
     }
 
     await fleet.kill(2);
-    await second.backUp(8); // unsafe, but the loss is not reported again
-    const unsafe = await first.backUp(8);
+    // The second backup is unsafe, but the loss is not reported again.
+    const [unsafe] = await Promise.all([first.backUp(8), second.backUp(8)]);
     assertMatch(unsafe, /did not answer.*Added to the repo\w*: [\d.]+ KiB/s);
     assert(!unsafe.includes("Applying Policy"), unsafe);
     assertEquals((await first.listTags()).map((tags) => tags.includes("unsafe")), [false, true]);
@@ -160,6 +169,7 @@ Deno.test({
     await first.run(`denamo-backup fetch ${hour} /var/lib/denamo/early; test -d /var/lib/denamo/early/0`);
     await machines[2]!.backUp(6);
     await first.run("echo RESTIC_PASSWORD=wrong >> /etc/denamo-backup/backup.env");
+    await accompany(1);
     await first.backUp(1);
     await first.run("chmod g+rx /etc/denamo-backup");
     await first.backUp(2);

@@ -256,11 +256,10 @@ async function backUpToTemporaryDirectories(operator: Operator): Promise<void> {
 }
 
 async function uploadToTemporaryDirectory(operator: Operator): Promise<void> {
-  await operator.run(
-    1,
+  await operator.runOnAll(
     `echo RESTIC_REPOSITORY=/var/tmp/repository >> ${CREDENTIALS}
     trap "sed -i /var.tmp/d ${CREDENTIALS}" EXIT
-    systemctl start denamo-backup || true # one machine's backup may be unsafe, but is uploaded
+    systemctl start denamo-backup || true # a backup may be unsafe, but is uploaded
     ls /var/tmp/repository/snapshots/*`,
   );
 }
