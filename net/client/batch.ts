@@ -99,7 +99,7 @@ export function runBatch<C extends BatchCall, T extends GetSuccess | PutSuccess>
           definiteFailure(outcome.code, `not sent, because the keys before it failed: ${outcome.message}`),
         );
       }
-      if (revise && "hasBallot" in outcome) kept.push(at);
+      if (revise && "hasBallot" in outcome && outcome.hasBallot) kept.push(at);
       else keyQueue.leave(joined[at]!);
       advance();
     };
