@@ -24,7 +24,9 @@
  * has this loop. If transactions keep it from ending, the reader pauses them (`pauses.ts`), which proves nothing.
  *
  * An intent may have been noted by its leader, but still be on its way to the other owners when the reader reads the
- * key. So a leader reports a mark or a note only after the prepares that it has in flight have ended.
+ * key. So a leader reports a mark or a note only after the prepares that it has in flight have ended. With up to
+ * four owners, that suffices. With five or more, an export or `KEYS` can still miss an intent if its leader does not
+ * answer their questions, and a read of its key misses both the leader and the witness that has noted it.
  *
  * The notes are bounded, and a restart loses them. A mark that a store does not know is a *gap*, which never counts as
  * "nothing has changed".
@@ -89,6 +91,14 @@ export function areEnough(witnesses: ReadonlySet<NodeId>, ownerLists: Iterable<r
   return Iterator.from(ownerLists).every((owners) =>
     owners.filter((owner) => witnesses.has(owner)).length >= majorityOf(owners.length)
   );
+}
+
+/** No store keeps this many notes, and the marks of two starts are almost never this close. */
+const MAX_MARK_DISTANCE = 2 ** 24;
+
+/** Returns the earlier of two marks of one owner, or null, which stands for a gap, if it has restarted between them. */
+export function earlierMark(a: number | null, b: number | null): number | null {
+  return a === null || b === null || Math.abs(a - b) >= MAX_MARK_DISTANCE ? null : Math.min(a, b);
 }
 
 /** The notes that follow a mark. */
