@@ -84,7 +84,7 @@ export function summarize(values: readonly unknown[]): BusyBank["whole"] {
 }
 
 /** Runs `denamo export` with these words through a client. A file is kept in memory. */
-export async function exportWith(stage: Stage, client: Client, ...words: string[]) {
+export async function exportWith(stage: Pick<Stage, "world">, client: Client, ...words: string[]) {
   const cli = new CliWorld({ environment: stage.world.environment("cli") });
   cli.connect = () => Promise.resolve(client);
   let file = "";
@@ -103,18 +103,27 @@ export async function exportWith(stage: Stage, client: Client, ...words: string[
   return { code, file, out: cli.stdout, err: cli.stderr };
 }
 
-/** Returns the value of each line of an export. */
-export function valuesOfLines(text: string): string[] {
-  return text.split("\n").slice(0, -1).map((line) => JSON.parse(line).values[0].value);
+/** Returns the key and the value of each line of an export. */
+export function storedByLines(text: string): (readonly [string, string])[] {
+  return text.split("\n").slice(0, -1).map((line) => JSON.parse(line))
+    .map(({ key, values }) => [key, values[0].value]);
 }
 
-/** Returns the values that Redis has after the commands of an export. No key or value may contain a line break. */
+export function valuesOfLines(text: string): string[] {
+  return storedByLines(text).map(([, value]) => value);
+}
+
 export function valuesOfCommands(text: string): string[] {
+  return storedByCommands(text).map(([, value]) => value);
+}
+
+/** Returns the keys and values that Redis has after the commands of an export. None may contain a line break. */
+export function storedByCommands(text: string): (readonly [string, string])[] {
   const stored = new Map<string, string>();
   for (const command of text.split(/\*\d+\r\n/).slice(1)) {
     const [name, key, value] = command.split("\r\n").filter((_, at) => at % 2 === 1);
     if (name === "SET") stored.set(key!, value!);
     else if (name === "DEL") stored.delete(key!);
   }
-  return [...stored.values()];
+  return [...stored];
 }
