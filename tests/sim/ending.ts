@@ -19,7 +19,7 @@ import type { Leftovers, PortViews } from "./checkers/evidence.ts";
 import { untilExpired } from "./checkers/expired.ts";
 import type { History } from "./checkers/history.ts";
 import { CLOSING_KEYS, entriesOf, findLeftovers } from "./leftovers.ts";
-import { TELLER_KEYS } from "./backups/tellers.ts";
+import { BANK } from "./audits/clerks.ts";
 import { PAST_KEYS } from "./past.ts";
 import { isLinearizable, keysOf, listedPrefixOf, typeOf } from "./plans/key_types.ts";
 import type { Plan } from "./plans/plan.ts";
@@ -324,11 +324,11 @@ async function viewOf(client: Client, store: Engine | undefined): Promise<NodeVi
 
 /**
  * Counts the keys that the workload has written. Skips the internal keys of terms and ledgers, the keys that
- * existed before the workload began (`past.ts`), and those of the tellers beside backups.
+ * existed before the workload began (`past.ts`), and those of the bank.
  */
 function keysIn(store: Engine): number {
-  const others = [...PAST_KEYS, ...TELLER_KEYS];
-  const isCounted = (key: Uint8Array) => !isInternalKey(key) && !others.includes(decodeUtf8(key));
+  const isOther = (name: string) => PAST_KEYS.includes(name) || name.includes(BANK);
+  const isCounted = (key: Uint8Array) => !isInternalKey(key) && !isOther(decodeUtf8(key));
   return entriesOf(store).filter(({ key }) => isCounted(key)).toArray().length;
 }
 

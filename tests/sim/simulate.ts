@@ -40,6 +40,7 @@ import { PARTITIONS, type Plan } from "./plans/plan.ts";
 import { layoutOf, zoneOf } from "./plans/zones.ts";
 import { REDIS_PORT, stringsOf } from "./redis_strings.ts";
 import { type ClusterInternals, smallNodes } from "./small_nodes.ts";
+import { Audits } from "./audits/audits.ts";
 import { BackupSets } from "./backups/backup_sets.ts";
 import { work } from "./application.ts";
 import { judgeUnanswered } from "./checkers/unanswered.ts";
@@ -105,6 +106,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   let isHealed = false;
   let hintActors = 0;
   const backups = new BackupSets(plan);
+  const audits = new Audits(plan);
   const resent = new Resent();
   const disturbances = new Disturbances();
   const durability = new Durability(plan.members, plan.zones && plan.hosts);
@@ -161,7 +163,11 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   await cluster.run(async () => {
     if (past) await past.create(cluster);
     equip(world, plan);
-    await Promise.all([workAll(plan, cluster, history, past), takeBackups(backups, cluster)]);
+    await Promise.all([
+      workAll(plan, cluster, history, past),
+      takeBackups(backups, cluster),
+      runAudits(audits, cluster),
+    ]);
     isHealed = true;
     await cluster.heal().catch((error: Error) => {
       violations.push({ checker: "a node does not serve after healing", detail: error.message });
@@ -188,7 +194,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   }
   const evidence = { ...evidenceOf(plan, cluster, hintActors), resent: resent.count, operations, ending };
   violations.push(...durability.violations, ...past?.violations ?? [], ...check(evidence), ...logged);
-  violations.push(...noFalseReports(plan, lossReports));
+  violations.push(...noFalseReports(plan, lossReports), ...audits.violations);
   const figures = figuresOf(evidence, cluster, endsMs, past);
   const report = {
     plan,
@@ -206,7 +212,7 @@ export async function simulate(plan: Plan, options: SimulateOptions = {}): Promi
   };
   await cluster[Symbol.asyncDispose]();
   violations.push(...await backups.check());
-  return { ...report, figures: { ...figures, ...backups.counts } };
+  return { ...report, figures: { ...figures, ...backups.counts, ...audits.counts } };
 }
 
 /** Checks that the hash tree leaves saved in a freshly opened store match the store's records. */
@@ -308,6 +314,19 @@ function takeBackups(backups: BackupSets, cluster: Cluster): Promise<void> {
   const { plan } = backups;
   const members = () => memberAddresses(plan, cluster).map((address) => cluster.indexOf(address));
   return backups.take(cluster, () => connectToAny(cluster, [...Array(plan.members).keys()]), members);
+}
+
+function runAudits(audits: Audits, cluster: Cluster): Promise<void> {
+  const { plan } = audits;
+  let clients = 0;
+  const connect = () => {
+    const first = clients++;
+    return connectToAny(
+      cluster,
+      Array.from({ length: plan.members }, (_, at) => (first + at) % plan.members),
+    );
+  };
+  return audits.run({ cluster, connect, addresses: () => memberAddresses(plan, cluster) });
 }
 
 /** Connects to the first running node among `founders` and the nodes that joined later. Retries until it succeeds. */

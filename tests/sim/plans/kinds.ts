@@ -8,6 +8,7 @@
 import type { FaultKind } from "../../../storage/env/simulated/faults.ts";
 import type { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
 import { withAtomicCalls } from "./atomic_calls.ts";
+import { withAudits } from "./audits.ts";
 import { withBackups } from "./backups.ts";
 import { withCallOptions } from "./call_options.ts";
 import { withListings } from "./list_calls.ts";
@@ -101,7 +102,8 @@ export const KINDS: Readonly<Record<KindName, HistoryKind>> = {
   },
   transactions: {
     what: "transactions race with atomic calls and reads, and must be strictly serializable",
-    adjust: (plan, random) => withBackups(withTransactions(plan, random), random.fork("backups")),
+    adjust: (plan, random) =>
+      withAudits(withBackups(withTransactions(plan, random), random.fork("backups")), random.fork("audits")),
   },
   intents: {
     what: "plain writes meet the keys that transactions hold",

@@ -4,6 +4,7 @@
  * unchanged, so a failing plan can be shrunk (`shrink.ts`), written to a file, and replayed.
  */
 
+import type { PlannedAudit } from "./audits.ts";
 import type { Tuning } from "../../../actors/node/tuning.ts";
 import { type Fault, type FaultKind, FAULTS, losersOf } from "../../../storage/env/simulated/faults.ts";
 import { SimulatedRandom } from "../../../storage/env/simulated/random.ts";
@@ -132,6 +133,8 @@ export interface Plan {
   readonly hasPast?: boolean;
   /** When backup sets are taken, beside transfers; see `../backups/backup_sets.ts`. Default: never. */
   readonly backupsAtMs?: readonly number[];
+  /** When the readers of many keys read beside transactions; see `../audits/audits.ts`. Default: never. */
+  readonly audits?: readonly PlannedAudit[];
   /** The number of replicas, and the default R and W. */
   readonly quorum: { readonly n: number; readonly r: number; readonly w: number };
   /** Whether quorums are sloppy by default, so that fallback nodes accept writes for replicas that are down. */

@@ -20,6 +20,7 @@ import { ENGINES } from "../../../storage/engine/engines.ts";
 import { counted } from "../../../cli/common/paint.ts";
 import { ATOMIC_VERBS, REDIS_FORMS } from "../checkers/history.ts";
 import { KEY_TYPES } from "./key_types.ts";
+import { READER_NAMES } from "./audits.ts";
 import { KIND_NAMES } from "./kinds.ts";
 import { callsOf, keysUsedBy, type Plan } from "./plan.ts";
 
@@ -72,6 +73,7 @@ const plan = exact({
   isWatched: optional(flag),
   hasPast: optional(flag),
   backupsAtMs: optional(list(integer(0), 100)),
+  audits: optional(list(exact({ atMs: integer(0), readers: list(oneOf(...READER_NAMES), 100) }), 100)),
   quorum: exact({ n: integer(1, 16), r: integer(1, 16), w: integer(1, 16) }),
   sloppy: optional(flag),
   hintBytes: optional(integer(0, 1 << 30)),

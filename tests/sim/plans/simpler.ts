@@ -53,6 +53,7 @@ export const SIMPLER: readonly ((plan: Plan) => Plan[])[] = [
   noJoins,
   noPast,
   noBackups,
+  noAudits,
   plainEngine,
   usualSizes,
   usualLimits,
@@ -97,6 +98,10 @@ function noJoins(plan: Plan): Plan[] {
 
 function noBackups({ backupsAtMs, ...rest }: Plan): Plan[] {
   return backupsAtMs ? [rest] : [];
+}
+
+function noAudits({ audits, ...rest }: Plan): Plan[] {
+  return audits ? [rest] : [];
 }
 
 function noPast({ hasPast, ...rest }: Plan): Plan[] {

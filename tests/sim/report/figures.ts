@@ -6,6 +6,7 @@ import { isRead } from "../checkers/atomic_effects.ts";
 import type { Evidence, NodeView } from "../checkers/checkers.ts";
 import type { ClientOperation } from "../checkers/history.ts";
 import { countJudgedOverwrites } from "../checkers/overwrites.ts";
+import { AUDIT_FIGURES } from "../plans/audits.ts";
 import type { Past } from "../past.ts";
 import { resumedMoves } from "./census.ts";
 
@@ -58,6 +59,7 @@ export const FIGURES = [
   "judged overwrites",
   ...TRANSACTION_FIGURES,
   ...BACKUP_FIGURES,
+  ...AUDIT_FIGURES,
   "aborted in doubt",
   "closed in doubt",
   "taken back",
@@ -90,7 +92,7 @@ export function figuresOf(
   cluster: Cluster,
   endsMs: readonly number[],
   past: Past | null,
-): Readonly<Record<Exclude<Figure, (typeof BACKUP_FIGURES)[number]>, number>> {
+): Readonly<Record<Exclude<Figure, (typeof BACKUP_FIGURES | typeof AUDIT_FIGURES)[number]>, number>> {
   const { operations, ending: { nodes } } = evidence;
   const sum = (of: (view: NodeView) => number) => nodes.reduce((total, view) => total + of(view), 0);
   const count = (isIn: (operation: ClientOperation) => boolean) => operations.filter(isIn).length;
