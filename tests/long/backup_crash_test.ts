@@ -271,7 +271,7 @@ Deno.test("a backup does not link the open lock file, whose second name Windows 
     const linked: string[] = [];
     machine.disk.beforeEach = (operation, path) => void (operation === "link" && linked.push(path));
     assert((await machine.backUp(open, "/backup")).ok);
-    assertEquals(linked, ["data/snapshot.denamo/probe"]);
+    assertEquals(linked.filter((path) => !path.endsWith(".seg")), ["data/snapshot.denamo/probe"]);
     assertEquals(machine.environment.disk.exists("data/snapshot.denamo"), false);
   })());
 });

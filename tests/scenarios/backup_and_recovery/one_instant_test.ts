@@ -59,6 +59,7 @@ for (const engine of ENGINES) {
         const all = others(nodes);
         const { said, before, tellers } = await backUpBesideTransfers(stage, all);
         assertEquals([said, tellers.failures], [all.map(() => "0"), []]);
+        assert(tellers.slowestMs < 100, `a transfer took ${tellers.slowestMs} ms`);
         const instants = all.map((index) => manifestOf(stage, index).instant);
         const replies = await restoreMembers(stage, all);
         await assertTotals(stage, before);

@@ -113,7 +113,9 @@ export class BackupSets {
         return chunk.bytes;
       });
       await client.admin("endBackup", { number });
-      return { index, manifest: readManifest(disk, BACKUP), files: world.disk(machine).snapshot() };
+      const manifest = readManifest(disk, BACKUP);
+      describeSet([manifest]); // throws if a faulty disk has damaged the manifest's ring
+      return { index, manifest, files: world.disk(machine).snapshot() };
     } catch (error) {
       if (error instanceof DenamoError || error instanceof DirectoryError) return null;
       throw error;
