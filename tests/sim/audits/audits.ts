@@ -19,7 +19,9 @@ import { judgeStatement } from "./statement.ts";
 const TELLERS = 2;
 /** The writers have this much of a start on the readers. */
 const START_MS = 10;
-/** The writers pause for this share of the time since the audit began, so that a slow one costs few transactions. */
+/** For this long after an audit has begun, each reader reads again and again, and the writers do not pause. */
+const BUSY_MS = 50;
+/** Afterwards, the writers pause for this share of the further time, so that a slow audit costs few transactions. */
 const PAUSE_SHARE = 0.25;
 const RETRY_MS = 200;
 /** Opening the bank is given up after this many failures. */
@@ -69,16 +71,21 @@ export class Audits {
     const { cluster } = audited;
     const world = cluster.simulation!;
     await using client = await audited.connect();
-    const beganMs = world.now();
+    const busyUntilMs = world.now() + BUSY_MS;
     const time = {
       now: () => world.now(),
-      sleep: (ms: number) => cluster.sleep(ms + PAUSE_SHARE * (world.now() - beganMs)),
+      sleep: (ms: number) => cluster.sleep(ms + PAUSE_SHARE * Math.max(0, world.now() - busyUntilMs)),
     };
     const redis = this.#connectToRedis(audited);
     const tellers = new Tellers(Array(TELLERS).fill(writer), time, 1);
     const working = this.#clerks.work(writer, redis, time);
     await cluster.sleep(START_MS);
-    await Promise.all(readers.map((name) => this.#read(name, audited, client, tellers.acknowledged)));
+    await Promise.all(readers.map(async (name) => {
+      do {
+        await this.#read(name, audited, client, tellers.acknowledged);
+        await cluster.sleep(1);
+      } while (world.now() < busyUntilMs);
+    }));
     this.#clerks.stop();
     await Promise.all([working, tellers.stop()]);
     this.#transfers += tellers.acknowledged;

@@ -47,7 +47,11 @@ export const READERS: Readonly<Record<ReaderName, BankReader>> = {
   "MGET": {
     isPlain: false,
     async read({ redis }) {
-      const values = await redis.ask(`MGET ${ACCOUNTS.join(" ")}`) as Answer[];
+      // `ask` would take a negative number for an error.
+      const replies: Answer[] = [];
+      await redis.exchange([["MGET", ...ACCOUNTS]], (reply) => replies.push(reply));
+      const [values] = replies;
+      if (!Array.isArray(values)) return null;
       return { prefix: BANK, values: new Map(ACCOUNTS.map((key, at) => [key, Number(values[at])])) };
     },
   },

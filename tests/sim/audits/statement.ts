@@ -16,18 +16,18 @@ export interface Statement {
 }
 
 /** The transactions that had been acknowledged when a read began. */
-export interface Acknowledged {
+export interface EarlierCommits {
   /** The transfers of the tellers, who count them in the bank. */
   readonly transfers: number;
   readonly vaultTransfers: number;
   readonly renames: ReadonlyMap<string, number>;
 }
 
-export function judgeStatement(statement: Statement, acknowledged: Acknowledged): Violation[] {
+export function judgeStatement(statement: Statement, acknowledged: EarlierCommits): Violation[] {
   return [...judgeDeeds(statement, acknowledged), ...judgeAccounts(statement, acknowledged)];
 }
 
-function* judgeDeeds({ prefix, keys }: Statement, { renames }: Acknowledged): Generator<Violation> {
+function* judgeDeeds({ prefix, keys }: Statement, { renames }: EarlierCommits): Generator<Violation> {
   if (keys === undefined) return;
   for (const deed of DEEDS.filter((deed) => deed.startsWith(prefix))) {
     const names = keys.filter((key) => key.startsWith(deed));
@@ -38,7 +38,7 @@ function* judgeDeeds({ prefix, keys }: Statement, { renames }: Acknowledged): Ge
   }
 }
 
-function* judgeAccounts({ prefix, values }: Statement, acknowledged: Acknowledged): Generator<Violation> {
+function* judgeAccounts({ prefix, values }: Statement, acknowledged: EarlierCommits): Generator<Violation> {
   if (values === undefined) return;
   const sumOf = (start: string): number =>
     values.entries().reduce((sum, [key, value]) => key.startsWith(start) ? sum + value : sum, 0);
