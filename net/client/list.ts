@@ -10,11 +10,14 @@ import { refuse } from "./read_options.ts";
 export class ListResult<T = unknown> extends GetResult<T> {
   /** The full key, decoded as in `Client.keys`. */
   readonly key: string;
+  /** The full key as bytes. */
+  readonly keyBytes: Uint8Array;
 
   /** @ignore */
   constructor({ key, ...found }: ListEntry) {
     super(found);
     this.key = toKeyText(key);
+    this.keyBytes = new Uint8Array(key);
   }
 
   /** Like {@link GetResult.toJSON}, with the key. */
@@ -31,6 +34,8 @@ export interface ListIterator<T = unknown> extends AsyncIterableIterator<ListRes
    * empty string stands for the beginning.
    */
   readonly cursor: string | undefined;
+  /** How many pages have been read so far. Only the entries of one page are sure to show whole transactions. */
+  readonly pageCount: number;
 }
 
 type ReadPage = (request: Omit<ListRequest, "timeoutMs">) => Promise<Outcome<ListPage>>;
@@ -50,7 +55,7 @@ export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIt
     : null;
   const failure = validateList({ ...range, cursor });
   if (failure) throw new DenamoError(failure);
-  let hasBegun = false;
+  let pageCount = 0;
 
   async function* iterate(): AsyncIterableIterator<ListResult<T>> {
     // Ask for a larger page with each request, because expired keys can use up a page without yielding any entries.
@@ -58,7 +63,7 @@ export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIt
       const { entries, next } = unwrap(
         await readPage({ ...range, cursor, reverse, database, limit: pageLimit }),
       );
-      hasBegun = true;
+      pageCount++;
       for (const entry of entries) {
         if (left-- === 0) return;
         cursor = entry === entries.at(-1) ? next : entry.key;
@@ -71,7 +76,10 @@ export function listEntries<T>(options: ListOptions, readPage: ReadPage): ListIt
 
   const get = () => {
     if (cursor !== null) return encodeCursor(cursor);
-    return hasBegun ? undefined : "";
+    return pageCount > 0 ? undefined : "";
   };
-  return Object.defineProperty(iterate(), "cursor", { get }) as ListIterator<T>;
+  return Object.defineProperties(iterate(), {
+    cursor: { get },
+    pageCount: { get: () => pageCount },
+  }) as ListIterator<T>;
 }

@@ -124,7 +124,8 @@ Deno.test("list: an entry is what get returns, for every kind of write, also bes
     ]);
     for (const entry of entries) {
       const found = await client.get(entry.key);
-      assertEquals([{ ...entry }, entry.ranking], [{ key: entry.key, ...found }, found.ranking]);
+      const name = { key: entry.key, keyBytes: new TextEncoder().encode(entry.key) };
+      assertEquals([{ ...entry }, entry.ranking], [{ ...name, ...found }, found.ranking]);
     }
   }));
 
