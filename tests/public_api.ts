@@ -64,6 +64,14 @@ function keepsName(symbol: ts.Symbol): boolean {
 
 function showDeclaration(symbol: ts.Symbol): string {
   const valueType = checker.getTypeOfSymbol(symbol);
+  if (symbol.flags & ts.SymbolFlags.Function) {
+    // Shown as it is written, because this compiler does not know types such as `Deno.Kv`.
+    const { parameters, type } = symbol.valueDeclaration as ts.FunctionDeclaration;
+    const shown = parameters.map((parameter: ts.ParameterDeclaration) =>
+      parameter.type!.getText() + (parameter.initializer ? " (optional)" : "")
+    );
+    return `function ${symbol.name}(${shown.join(", ")}): ${type!.getText()}`;
+  }
   if (!(symbol.flags & ts.SymbolFlags.Type)) {
     // The value of `VERSION` changes with each release.
     return `const ${symbol.name}: ${show(checker.getBaseTypeOfLiteralType(valueType))}`;

@@ -316,7 +316,9 @@ Deno.test("the site works in a browser", { ignore: CHROMIUM === undefined }, asy
   await buildSite(scratch.path, BASE, REPOSITORY);
   await test.step("no link is dead", () => assertEquals(findDeadLinks(scratch.path), []));
   await test.step("the API reference imports from the package's entry points", () => {
-    const entries = Object.keys(denoJson.exports).map((entry) => denoJson.name + entry.slice(1));
+    const entries = Object.keys(denoJson.exports)
+      .filter((entry) => entry !== "./kv/preload") // it exports nothing
+      .map((entry) => denoJson.name + entry.slice(1));
     const imported = findInApiPages(scratch.path, / from &quot;(.*?)&quot;;/g);
     assertEquals(imported, [...entries, "@std/assert"].sort());
   });

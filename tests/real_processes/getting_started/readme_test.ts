@@ -11,6 +11,8 @@ const BLOCKS = Array.from(
   ([, language, text]) => ({ language, text: text! }),
 );
 const RUN_PROGRAM = "deno run -A main.ts";
+/** `../deno_kv/preload_test.ts` runs this command. */
+const RUN_PRELOADED = "deno run -A --unstable-kv --preload @denamo/denamo/kv/preload main.ts";
 /** Above the range of `freePorts`, and apart from the fixed ports of other tests. */
 const FIRST_PORT = 22_501;
 
@@ -49,7 +51,7 @@ Deno.test("the README has no command that its test would skip, apart from the te
   assertEquals(BLOCKS.map(({ language }) => language), ["sh", "console", "ts", "console"]);
   assertEquals(BLOCKS[0]!.text.replace(/^npx -y \S+ task | +#.*/gm, ""), "cluster\ntest\n");
   const inline = PAGE.matchAll(/`((?:deno|denamo|redis-cli|curl)\s[^`]+)`/g);
-  assertEquals(Array.from(inline, ([, command]) => command), [RUN_PROGRAM]);
+  assertEquals(Array.from(inline, ([, command]) => command), [RUN_PRELOADED, RUN_PROGRAM]);
 });
 
 Deno.test("the README's commands and its program print what the page shows", {
