@@ -4,6 +4,7 @@
 
 import { randomBytes } from "node:crypto";
 import type { Client } from "../../../net/client/client.ts";
+import { CLUSTER_ENTRY_ROWS, LOCAL_ENTRY_ROWS } from "./kv_entry_rows.ts";
 import {
   batchKeys,
   chunksOf,
@@ -87,6 +88,8 @@ export const NATIVE_ROWS: Rows<Client> = {
   "increment": (client, { n }) => client.increment(`count:${n % 100}`),
   "update": (client, { n }) => client.update(`cart:${n % 100}`, () => VALUE, { merge: () => VALUE }),
   "updateAtomically": (client, { n }) => client.updateAtomically(`stock:${n % 100}`, () => VALUE),
+  "updateAtomically, 1,000 at once": (client) =>
+    Promise.all(times(1_000, (index) => client.updateAtomically(`stock:${index}`, () => VALUE, PATIENT))),
   "compareAndSet": (client) => client.compareAndSet(`new:${crypto.randomUUID()}`, VALUE),
   "increment, two keys without a transaction": (client, scene) => {
     const [from, to] = accountsOf(scene);
@@ -111,6 +114,7 @@ export const NATIVE_ROWS: Rows<Client> = {
   },
   "list large values with a tag": largeListing("{large}:"),
   "list large values without a tag": largeListing("large:"),
+  ...CLUSTER_ENTRY_ROWS,
 };
 
 /** Sets the keys, or deletes them if `value` is null. */
@@ -184,4 +188,5 @@ export const KV_ROWS: Rows<Deno.Kv> = {
     reset: (kv, scene) => commitAll(kv, batchKeys(scene), VALUE),
     measure: (kv, scene) => commitAll(kv, batchKeys(scene), null),
   },
+  ...LOCAL_ENTRY_ROWS,
 };
