@@ -14,6 +14,7 @@ import {
   Running,
   runs,
   Scratch,
+  until,
 } from "../../helpers/harness.ts";
 import { blocksOf, EXPORT_CONFIG } from "../../helpers/manual_commands.ts";
 
