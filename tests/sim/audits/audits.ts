@@ -62,6 +62,8 @@ export class Audits {
       await cluster.sleep(RETRY_MS);
     }
     for (const audit of audits) {
+      // An export may wait for minutes for a fault that only the end of the history heals.
+      if (world.now() > startMs + this.plan.forMs) return;
       await cluster.sleep(startMs + audit.atMs - world.now());
       await this.#audit(audit, audited, client);
     }
