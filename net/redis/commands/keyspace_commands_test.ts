@@ -261,10 +261,14 @@ Deno.test("DBSIZE adds up all counts, and the listings of the disputed partition
 Deno.test("KEYS builds one large reply at a time, and is refused as soon as the reply has 32 MiB", async () => {
   const keys = Array.from({ length: 1_024 }, () => ({ key: new Uint8Array(1_024), agreed: {} }));
   let asked = "";
-  const ask = (user: string) =>
-    Promise.resolve((asked += user, { ok: true, keys, next: { partition: 0, after: null } }));
+  const ask = (user: string, { kind }: { kind: string }) => {
+    if (kind === "notes") return Promise.resolve({ ok: true, keys: [], covers: "all", olderMembers: [] });
+    asked += user;
+    return Promise.resolve({ ok: true, keys, next: { partition: 0, after: null } });
+  };
   const server = {
     kv: { ask },
+    environment: { clock: new RealClock() },
     slices: new Slices(new RealClock(), Infinity),
   };
   const { account } = reservationOf(64 * 2 ** 20);
