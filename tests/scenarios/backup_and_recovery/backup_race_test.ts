@@ -4,7 +4,7 @@ import { removeTree } from "../../../actors/node/directories.ts";
 import { assertEquals } from "../../../storage/util/testing/assert.ts";
 import { IS_DAY } from "../../day.ts";
 import { assertTotals, backUpMember, restoreMembers, startTellers } from "../helpers/backup_sets.ts";
-import { nodeName, onStage, others, statusOf } from "../helpers/stage.ts";
+import { nodeName, onStage, others } from "../helpers/stage.ts";
 
 const [SEEDS, ROUNDS] = IS_DAY ? [1, 3] : [30, 10];
 const ALL = others(5);
@@ -28,7 +28,6 @@ for (let seed = 1; seed <= SEEDS; seed++) {
         assertEquals([said, tellers.failures], [ALL.map(() => "0"), []]);
         for (const index of ALL) {
           await removeTree(stage.world.environment(nodeName(index)).disk, "/set");
-          await stage.until(async () => (await statusOf(stage, index)).connections.peers === ALL.length - 1);
         }
       }
     }));

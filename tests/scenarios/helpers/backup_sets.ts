@@ -6,7 +6,7 @@ import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
 import { readTotals, Tellers } from "../../sim/backups/tellers.ts";
 import { lose, parts } from "./backups.ts";
 import { type } from "./operator.ts";
-import { nodeName, type Stage } from "./stage.ts";
+import { nodeName, type Stage, statusOf } from "./stage.ts";
 // The commands load these modules when they run, and a simulation cannot wait for that.
 import "../../../actors/node/offline/cluster_backup.ts";
 import "../../../actors/node/offline/download.ts";
@@ -47,7 +47,7 @@ export function copyDirectory({ world }: Stage, from: [number, string], to: [num
 
 /**
  * Destroys the data of these members, runs `restore --all` on the machines that have a backup, each without the others'
- * manifests, and starts the restored nodes. Returns the exit code and the reply of each command.
+ * manifests, starts the restored nodes, and waits until they are connected. Returns each command's exit code and reply.
  */
 export async function restoreMembers(stage: Stage, all: readonly number[], directory = "/set") {
   const { cluster, world } = stage;
@@ -61,6 +61,13 @@ export async function restoreMembers(stage: Stage, all: readonly number[], direc
     replies.push({ index, code, ...JSON.parse(out) });
   }
   for (const { index, restored } of replies) if (restored) await cluster.start(index);
+  const started = replies.filter(({ restored }) => restored);
+  for (const { index } of started) {
+    await stage.until(async () => {
+      const { connections, clockAheadMs } = await statusOf(stage, index);
+      return connections.peers === started.length - 1 && clockAheadMs !== null;
+    });
+  }
   return replies;
 }
 
