@@ -2,8 +2,9 @@
 
 import { dirname } from "node:path";
 import { readManifest } from "../../../actors/node/backup_manifest.ts";
+import { DenamoError } from "../../../net/client/errors.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
-import { readTotals, Tellers } from "../../sim/backups/tellers.ts";
+import { type BankTotals, readTotals, Tellers } from "../../sim/backups/tellers.ts";
 import { lose, parts } from "./backups.ts";
 import { type } from "./operator.ts";
 import { nodeName, type Stage, statusOf } from "./stage.ts";
@@ -72,9 +73,19 @@ export async function restoreMembers(stage: Stage, all: readonly number[], direc
 }
 
 /** Asserts that no transfer is torn, and that at least `acknowledged` transfers are there. */
-export async function assertTotals({ cluster }: Stage, acknowledged: number): Promise<void> {
+export async function assertTotals({ cluster, until }: Stage, acknowledged: number): Promise<void> {
   await using client = await cluster.connect();
-  const { balance, transfers } = await readTotals(client);
+  // Nodes that have just started may not answer for a ledger yet. The first answer counts.
+  const answers: BankTotals[] = [];
+  await until(async () => {
+    try {
+      answers.push(await readTotals(client));
+    } catch (error) {
+      if (!(error instanceof DenamoError) || error.code !== "quorum-unmet") throw error;
+    }
+    return answers.length > 0;
+  });
+  const { balance, transfers } = answers[0]!;
   assertEquals(balance, 0, "the restored set has a part of a transfer");
   assert(transfers >= acknowledged, `the restored set has ${transfers} of ${acknowledged} transfers`);
 }

@@ -27,6 +27,8 @@ const POLL_MS = 20;
 /** The tellers pause for this share of the time since the members met, so that a slow set costs few transfers. */
 const PAUSE_SHARE = 0.1;
 const WAITING_PAUSE_MS = 500;
+/** The time that restored nodes get to find and confirm each other. */
+const START_MS = 3_000;
 const BACKUP = "backup";
 
 interface MemberBackup {
@@ -183,6 +185,7 @@ async function restoreAndRead(plan: Plan, backups: readonly MemberBackup[]): Pro
     }
     const seeds = restored.map((index) => cluster.addressOf(index));
     for (const index of restored) await cluster.start(index, { seeds });
+    await cluster.sleep(START_MS);
     try {
       await using client = await cluster.connect();
       return await readTotals(client);
