@@ -7,6 +7,7 @@ import { LIMITS } from "../../storage/util/limits.ts";
 import { FEW } from "./checkers/ending_checkers.ts";
 import { isInternalKey } from "../../actors/dynamo/object/stored_key.ts";
 import { hasLoss, lossPath } from "../../actors/node/lost_data.ts";
+import { REQUEST } from "../../cli/common/with_retries.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import type { Client } from "../../net/client/client.ts";
 import type { Cluster } from "../../net/test_cluster/cluster.ts";
@@ -116,6 +117,14 @@ export async function endingOf(
     nodes = await Promise.all(nodes.map(async (view, index) => {
       const { connections } = await clients[index]!.admin("status", {});
       return { ...view, status: { ...view.status, connections } };
+    }));
+  }
+  if (plan.audits?.length && nodes.some(({ status }) => status.coordinator.inFlight > 0)) {
+    // An export's read whose reply was lost has been answered by another node, but stays in flight until its deadline.
+    await cluster.sleep(REQUEST.timeoutMs);
+    nodes = await Promise.all(nodes.map(async (view, index) => {
+      const { coordinator } = await clients[index]!.admin("status", {});
+      return { ...view, status: { ...view.status, coordinator } };
     }));
   }
   await Promise.all(clients.map((client) => client.close()));
