@@ -171,6 +171,12 @@ const TABLE: Record<KvRequest["kind"], Row> = {
     redis: redis("SCAN 0"),
   },
   count: { ...LISTING, native: null, http: null, redis: redis("DBSIZE") },
+  notes: {
+    ...LISTING,
+    native: native(ADMIN, (prefix) => ({ kind: "notes", body: { prefix, position: null } })),
+    http: null,
+    redis: null,
+  },
 };
 
 /** Notes the kinds of the calls and what the budget feels, and holds back the actors' answers. */

@@ -2,6 +2,7 @@ import * as fc from "fast-check";
 import { mayDo, type User } from "../admin_rules/users.ts";
 import { decodeUtf8, encodeUtf8 } from "../../storage/util/bytes.ts";
 import { assertEquals } from "../../storage/util/testing/assert.ts";
+import type { NarrowedRequest } from "../messages/listing_protocol.ts";
 import { narrowed } from "./rights.ts";
 import { NO_PASSWORD } from "../admin_rules/testing/users.ts";
 
@@ -11,7 +12,12 @@ function userWith(...prefixes: string[]): User {
 
 /** Returns the prefixes that the lister searches for a user, or the code of the refusal. */
 function searched(user: User, prefix: string): string[] | string {
-  const own = narrowed(user, { place: null, prefix: encodeUtf8(prefix), limit: 1, timeoutMs: 1 });
+  const own = narrowed<NarrowedRequest>(user, {
+    place: null,
+    prefix: encodeUtf8(prefix),
+    limit: 1,
+    timeoutMs: 1,
+  });
   return "ok" in own ? own.code : (own.within ?? [own.prefix]).map(decodeUtf8);
 }
 
