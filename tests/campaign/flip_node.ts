@@ -4,7 +4,7 @@ import { fromHex } from "../../storage/util/bytes.ts";
 import { SimulatedRandom } from "../../storage/env/simulated/random.ts";
 import type { Damage } from "../../storage/engine/engine.ts";
 import { openJournal } from "../../storage/journal/journal.ts";
-import { openNodeJournal } from "../../actors/node/node_journal.ts";
+import { MARKED_FORMAT, openNodeJournal } from "../../actors/node/node_journal.ts";
 import { type FlipTarget, largest, refused, type StoreContents, Truth } from "./flip_target.ts";
 import { type Files, MemoryDisk } from "./memory_disk.ts";
 import { frozenEnvironment } from "./frozen_environment.ts";
@@ -52,7 +52,7 @@ async function inspectJournal(files: Files, truth: Truth): Promise<StoreContents
 /** Verify the files as a plain journal. */
 async function verifyMetadata(files: Files): Promise<readonly Damage[]> {
   const options = { ...frozenEnvironment(new MemoryDisk(files), DIRECTORY), sync: "always" } as const;
-  const journal = await openJournal(options, () => true);
+  const journal = await openJournal({ ...options, laterFormat: MARKED_FORMAT }, () => true);
   const damage = await journal.verify();
   await journal.close();
   return damage;
