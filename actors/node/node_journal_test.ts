@@ -57,6 +57,8 @@ Deno.test("node journal: no two starts get the same number, even if a crash inte
 });
 
 const FIRST = "data/store/0000000001.seg";
+/** The first start continues in this segment, once it has marked the journal. */
+const MARKED = "data/store/0000000002.seg";
 
 /** The disk of a node that has started twice. The second start set the entry `ring` to 2 and was closed in order. */
 async function twoStarts(): Promise<SimulatedWorld> {
@@ -77,12 +79,12 @@ function openWith(world: SimulatedWorld, options: Partial<NodeJournalOptions>): 
 
 Deno.test("FAULTS 41: after damage in one place, the journal still has the node's id, and records that entries may be lost", async () => {
   const whole = await twoStarts();
-  const bytes = whole.disk.snapshot().get(FIRST)!;
+  const bytes = whole.disk.snapshot().get(MARKED)!;
   const { identity } = await open(whole);
   const doubts: readonly MetadataEntry[] = [["in-doubt", BYTES], ["ring", Uint8Array.of(0)]];
   for (let at = 64; at < bytes.length - 16; at++) {
     const world = await twoStarts();
-    world.disk.flipBit(FIRST, at);
+    world.disk.flipBit(MARKED, at);
     const node = await openWith(world, { doubts });
     assertEquals(node.identity, identity);
     if (node.damageAtOpen.length === 0) continue; // the bit was in padding
@@ -100,7 +102,7 @@ Deno.test("FAULTS 41: a node's journal that has lost the node's id or a required
     await world.settle((await open(world)).close());
     world.kill();
     const whole = world.disk.snapshot();
-    for (const at of flips) world.disk.flipBit(FIRST, at);
+    for (const path of [FIRST, MARKED]) for (const at of flips) world.disk.flipBit(path, at);
     const before = world.disk.checksum();
     const error = await assertRejects(
       () => openWith(world, { vital }),
