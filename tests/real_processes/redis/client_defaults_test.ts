@@ -43,8 +43,7 @@ import json, sys
 from concurrent.futures import ThreadPoolExecutor
 import redis
 
-CALLERS = 200
-client = redis.Redis(port=int(sys.argv[1]), max_connections=CALLERS)
+client = redis.Redis(port=int(sys.argv[1]), max_connections=2000)
 
 def call(caller):
     try:
@@ -53,9 +52,14 @@ def call(caller):
     except redis.RedisError as error:
         return type(error).__name__
 
-with ThreadPoolExecutor(CALLERS) as pool:
-    outcomes = list(pool.map(call, range(CALLERS)))
-counts = client.mget(f"own:{caller}" for caller in range(CALLERS))
+# A faster machine needs more callers before one of them has to wait long.
+outcomes = []
+for callers in [200, 500, 1500]:
+    with ThreadPoolExecutor(callers) as pool:
+        outcomes += pool.map(call, range(len(outcomes), len(outcomes) + callers))
+    if any(outcome != 1 for outcome in outcomes):
+        break
+counts = client.mget(f"own:{caller}" for caller in range(len(outcomes)))
 print(json.dumps([outcomes, [int(count or 0) for count in counts]]))
 `;
 
