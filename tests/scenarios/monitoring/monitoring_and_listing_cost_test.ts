@@ -157,13 +157,14 @@ testWithSubstitutes(
       await fill(700);
       const clients = await Promise.all(times(50, () => connect()));
       let [maxKeys, answered] = [0, 0];
+      const others = [1, 2].map(nodeName);
       substituteMethod(Listings.prototype, "list", (original) =>
         function (this: Listings, request) {
+          // KEYS takes marks from the other members first, so they are paused only when it begins to list.
+          for (const host of maxKeys === 0 ? others : []) cluster.simulation!.pauseNode(host);
           maxKeys = Math.max(maxKeys, request.limit);
           return original.call(this, request);
         });
-      const others = [1, 2].map(nodeName);
-      for (const host of others) cluster.simulation!.pauseNode(host);
       const sizes = clients.map((client) =>
         client.ask("KEYS *").then((keys) => (keys as string[]).length).finally(() => answered++)
       );
