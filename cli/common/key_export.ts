@@ -28,8 +28,8 @@ import { REQUEST, TIMEOUT_MS, withRetries } from "./with_retries.ts";
 const TORN = "the export may contain only a part of a transaction";
 const RISKS = {
   pipe:
-    `transactions have changed keys during the export, and lines in a pipe cannot be taken back, so ${TORN}; ` +
-    "export again, and give a FILE",
+    "transactions have changed keys during the export, and lines on standard output cannot be taken back, " +
+    `so ${TORN}; export again with denamo export FILE`,
   busy: `transactions have changed keys faster than the export could read them again, so ${TORN}; ` +
     "export again when fewer are running, or take a backup",
   gap:

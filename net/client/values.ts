@@ -154,9 +154,10 @@ function toText(value: unknown): string {
   if (value === null) throw new TypeError("null is not a valid value; to remove a key, call delete");
   const jsonError = findJsonError(value, []);
   if (jsonError === null) return JSON.stringify(value);
-  throw new TypeError(
-    `value${jsonError}, which JSON cannot hold; convert it to text, a number, an array or an object`,
-  );
+  const advice = value instanceof Promise
+    ? "await it"
+    : "convert it to text, a number, an array or an object";
+  throw new TypeError(`value${jsonError}, which JSON cannot hold; ${advice}`);
 }
 
 /**

@@ -67,7 +67,7 @@ Deno.test("JSON in a pipe exits 8 beside transactions on its prefix, and 0 besid
     const bank = await new BusyBank(stage, client, BANK).start();
     const { code, err } = await exportFrom(stage);
     assertEquals(code, 8);
-    assertMatch(err, /lines in a pipe cannot be taken back.*give a FILE/);
+    assertMatch(err, /standard output cannot be taken back.*denamo export FILE/);
     assertEquals((await exportFrom(stage, "--prefix", "calm:")).code, 0);
     await bank.stop();
   }));
