@@ -180,7 +180,10 @@ withDirectory("verify finds a flipped bit, exits with 1, and repairs nothing", a
 });
 
 withDirectory("verify finds damage to the node's own journal", async (path) => {
+  // Each segment has the identity, so it is lost only with both.
   flipBit(`${path}/node/0000000001.seg`, 90);
+  assertEquals((await denamo("storage verify", path)).code, 1);
+  flipBit(`${path}/node/0000000002.seg`, 90);
   const { code, stdout } = await denamo("storage verify", path);
   assertEquals(code, 1);
   const { path: damaged, detail } = JSON.parse(stdout).damage[0];
