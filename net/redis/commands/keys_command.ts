@@ -54,6 +54,7 @@ async function fill(
   const prefix = prefixOf(pattern);
   const ask = (request: Pick<NotesRequest, "position" | "pause">) =>
     kv.ask(user, { kind: "notes", prefix, database, share, ...request }, undefined, client);
+  client.watchForHangUp(); // otherwise a hang-up goes unnoticed while another command is queued
   const list = async (): Promise<void> => {
     for await (const page of listPages(client, { pattern, share })) {
       await reply.add(page.map(({ key }) => key));

@@ -41,8 +41,8 @@ async function send(client: RedisClient, commands: readonly string[]): Promise<v
   for (const command of commands) await client.write(encodeCommand(command.split(" ")));
 }
 
-/** Too many keys for one transaction. */
-const KEYS = Array.from({ length: 1_100 }, (_, index) => `k${index}`);
+/** Too many keys to read at one instant. */
+const KEYS = Array.from({ length: LIMITS.readTransactionKeys + 100 }, (_, index) => `k${index}`);
 
 const LOADS = {
   KEYS: ["KEYS *rare*"],
