@@ -109,7 +109,10 @@ for (const [load, pipeline] of Object.entries(SHORT_STEPS)) {
   testWithSubstitutes(`during ${load} that take 2 ms each, a PING waits for a few slices`, async () => {
     const { pingMs, commandMs, replies } = await beside([pipeline]);
     // Each of two slices may overrun by eight messages, because they share one reading of the clock.
-    assert(pingMs < 2 * (LIMITS.sliceMs + 8 * 2) && commandMs < STEP_MS, `${pingMs} and ${commandMs} ms`);
+    const hopMs = 2 * (LIMITS.sliceMs + 8 * 2);
+    // Writes load all three nodes, so a small write may wait as long as a PING at each of its hops.
+    const maxCommandMs = pipeline[0]!.startsWith("HSET") ? 8 * hopMs : STEP_MS;
+    assert(pingMs < hopMs && commandMs < maxCommandMs, `${pingMs} and ${commandMs} ms`);
     assertEquals(replies.flat().filter((reply) => String(reply).startsWith("-")), []);
   });
 }
