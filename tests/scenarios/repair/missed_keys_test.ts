@@ -454,7 +454,7 @@ Deno.test("a stuck list delays anti-entropy only briefly, raises no alert, and d
     await stage.sleep(90_000);
     for (const index of HOLDERS) assertEquals(await problemsAt(stage, index), ["paused"]);
     assertEquals(await countListed(stage), KEYS.length);
-    for (const line of ["backup /own", "backup --all /all"]) {
+    for (const line of ["backup --alone /own", "backup --all /all"]) {
       const begunMs = stage.world.now();
       const { code, out, err } = await type(stage, 0, `denamo ${line} ${flagsFor(addressOf(0))}`);
       assertEquals(code, 0, out + err);
