@@ -27,8 +27,10 @@ Deno.test("a machine that is cut off acknowledges no sloppy write, and says so o
       for (
         const write of [() => client.put(key, "v"), () => client.set(key, "v"), () => client.delete(key)]
       ) {
-        const { code, definite } = await failureOf(write());
-        assertEquals([code, definite], ["quorum-unmet", true]);
+        const { code, definite, message } = await failureOf(write());
+        // A client that has already heard that its nodes are cut off refuses the call itself.
+        const hasHeard = message.includes("this node can reach too few of the other members");
+        assertEquals([code, definite], [hasHeard ? "unavailable" : "quorum-unmet", true]);
       }
     }
     assert(JSON.stringify(await client.admin("health", {})).includes("no key can be read or written"));
