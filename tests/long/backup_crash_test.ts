@@ -235,11 +235,15 @@ perEngine(
           }
           const options = { backup: "/backup", path: "again", wholeCluster: false };
           const { damage, isRestored } = await restore(machine.environment, options, ignore);
-          assert(damage.some((place) => `${place.path} ${place.detail}`.includes(path)), `${harm} ${path}`);
+          // The journal's second segment has all values twice, so the content of the first is never read.
+          const isHarmless = harm === "flip" && path === "backup/node/0000000001.seg";
+          const isNamed = damage.some((place) => `${place.path} ${place.detail}`.includes(path));
+          assertEquals(isNamed, !isHarmless, `${harm} ${path}`);
           // The manifest has each edit twice.
-          const isVital = path.includes("/node/") || path.includes("/manifest/") && harm === "remove";
+          const isVital = path.includes("/node/") && !isHarmless ||
+            path.includes("/manifest/") && harm === "remove";
           assertEquals([isRestored, disk.exists("again")], [!isVital, !isVital], `${harm} ${path}`);
-          assertEquals((await verifyDirectory(machine.environment, "/backup", ignore)).whole, false);
+          assertEquals((await verifyDirectory(machine.environment, "/backup", ignore)).whole, isHarmless);
           machine.simulation.killNode(NODE);
           machine.disk.restore(whole);
           machine.restart();
