@@ -7,6 +7,7 @@ import { ConcurrencyLimit } from "../../../actors/calls/concurrency_limit.ts";
 import { encodeUtf8 } from "../../../storage/util/bytes.ts";
 import { LIMITS } from "../../../storage/util/limits.ts";
 import { assert, assertEquals } from "../../../storage/util/testing/assert.ts";
+import { SimulatedFile } from "../../../storage/env/simulated/file.ts";
 import type { Simulation } from "../../../storage/env/simulated/simulation.ts";
 import type { Client } from "../../../net/client/client.ts";
 import type { ClusterOptions } from "../../../net/test_cluster/cluster.ts";
@@ -98,6 +99,11 @@ async function overload(node: StageNode): Promise<Burst & { dropped: number; don
     const clients = await wellKnown(stage);
     slowDisks(world, 2_000);
     const load = await burst(world, clients, 2 * LIMITS.requestsPerConnection, { timeoutMs: 10_000 });
+    // Every disk loses all unsynced data. By chance, one of the three would often keep it.
+    substituteMethod(SimulatedFile.prototype, "crash", (crash) =>
+      function (this: SimulatedFile) {
+        return crash.call(this, { pick: () => "lost" } as never);
+      });
     for (const index of [0, 1, 2]) cluster.kill(index, { power: true });
     slowDisks(world, 0.2);
     for (const index of [0, 1, 2]) await cluster.start(index);
